@@ -35,7 +35,6 @@ from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.simulation.market import RegionalMarket
-from gridaccord.studies.sweep.exchange import Coupled
 from topology.arrays import FloatArray
 from topology.case_files import read_case
 from topology.dc import build_dc_network
@@ -93,7 +92,7 @@ def _schedules() -> tuple[RegionCut, Mapping[str, str], list[dict[str, int]]]:
             offered({one.name: one.curves[hour] for one in plan.resources}, resources, region.network, regional.rules)
             for plan, region in zip(plans, cut.regions, strict=True)
         ]
-        cleared = Coupled(regional).clear(interval, [one.table.steps for one in given])
+        cleared = regional.couple(interval, [one.table.steps for one in given])
         hours.append({row.resource: row.power_w for rows in map(scheduled, given, cleared.clearings) for row in rows})
     return cut, bus_of, hours
 

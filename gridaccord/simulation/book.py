@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import accumulate, chain
 
@@ -132,12 +132,6 @@ class Book:
         """Return the cost that `Columns` leave out. They count a fixed injection as a gain, not its curtailment."""
         gain_micro_per_h = np.maximum(self.fixed_w, 0).sum() / W_PER_MW * rules.value_of_lost_load_micro_per_mwh
         return float(gain_micro_per_h + self.fixed_cost_micro_per_h.sum()) / MICRO
-
-    def marked_up(self, mark_up_per_mwh: FloatArray, rules: MarketRules) -> Book:
-        """Return the book with an amount added to each resource's prices, within the market's floor and cap."""
-        price = self.price_micro_per_mwh + np.rint(mark_up_per_mwh * MICRO).astype(np.int64)[self.owner]
-        limited = price.clip(rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh)
-        return replace(self, price_micro_per_mwh=limited)
 
     @cached_property
     def sheddable_w(self) -> FloatArray:

@@ -20,7 +20,7 @@ from coordinator.market.direct import clearing as direct
 from coordinator.market.direct.least_shifts import LeastShifts
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
-from coordinator.market.losses import TOLERANCE_PER_MILLE, Losses
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
 from coordinator.market.voltages import Voltages
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
@@ -85,8 +85,7 @@ class Dispatch:
         if (losses := self.losses) is None:
             return 0.0
         flow_w = np.rint(self.flow_w).astype(np.int64)
-        share = LOSS_TOLERANCE if rules.curves_losses else TOLERANCE_PER_MILLE / 1000
-        tolerated_w = losses.gross_w(flow_w) * share + rules.tolerance_w
+        tolerated_w = losses.gross_w(flow_w) * LOSS_TOLERANCE + rules.tolerance_w
         doubt_w = np.abs(losses.loss_w - losses.true_w(flow_w)) + tolerated_w
         return float(doubt_w @ np.abs(from_fixed(losses.shadow_price, PRICE_BITS))) / (MICRO * W_PER_MW)
 
@@ -155,7 +154,7 @@ class DirectClearing:
             prices_last_mw=not any_prices or bool(book.anchors.size),
             anchors=book.anchors,
         )
-        if found is None or not (found.is_unique or any_prices or self._rules.has_grain):
+        if found is None:
             return None
         power_w = np.rint(columns.power_w(found.accepted_w))
         flows_w = self._least_shifts.flows_w(found.flow_w, found.link_w)

@@ -153,45 +153,35 @@ class DayAccounts:
     """
 
     def __init__(
-        self,
-        days: Sequence[PlannedDay],
-        names: Sequence[str],
-        sites: Sequence[str] = (),
-        market: ScenarioMarket | None = None,
+        self, days: Sequence[PlannedDay], names: Sequence[str], sites: Sequence[str], market: ScenarioMarket
     ) -> None:
         """`days` may still grow. `names` and `sites` are those of all resources."""
         self._days = days
-        self._is_demand = [market is None or market.identities[name].is_demand for name in names]
-        self.shares = FeederShares(market, names, sites) if market and market.bidding_feeders else None
+        self._is_demand = [market.identities[name].is_demand for name in names]
+        self.shares = FeederShares(market, names, sites) if market.bidding_feeders else None
         """With bidding feeders, `close` takes arrays that have an entry for each of these parties."""
         if self.shares:
             names = self.shares.names
             sites = self.shares.sites
             self._is_demand = self.shares.is_demand
         self._place = {name: place for place, name in enumerate(names)}
-        self._regions = [market.region_of_site[site] for site in sites] if market else []
-        self._region_names = list(market.regions) if market else []
-        self._buses = tuple(market.case.grid.bus_position) if market else ()
+        self._regions = [market.region_of_site[site] for site in sites]
+        self._region_names = list(market.regions)
+        self._buses = tuple(market.case.grid.bus_position)
         self._billed: dict[int, _Billed] = {}
-        self._special_sites = sites_of_network(market.network_of(market.case.grid)) if market else {}
-        self._sites = [self._special_sites.get(site, _ELECTRIC) for site in sites] or [_ELECTRIC] * len(names)
+        self._special_sites = sites_of_network(market.network_of(market.case.grid))
+        self._sites = [self._special_sites.get(site, _ELECTRIC) for site in sites]
         self._last_power_w: dict[int, FloatArray] = {}
         self._without_consumers: frozenset[str] = frozenset()
-        self.results: dict[int, dict[str, tuple[int, float]]] = {}
         self.passed: list[RealDay] = []
         self.totals = dict.fromkeys(("day_ahead_payments", "reserve_payments", "reserve_cost"), 0.0)
 
     def __deepcopy__(self, memo: dict[int, object]) -> DayAccounts:
         """Return a copy that shares all entries, because they never change."""
         twin = copy(self)
-        vars(twin).update({name: copy(vars(self)[name]) for name in ("_billed", "results", "passed", "totals")})
+        vars(twin).update({name: copy(vars(self)[name]) for name in ("_billed", "passed", "totals")})
         twin._days = deepcopy(self._days, memo)
         return twin
-
-    @property
-    def settled(self) -> list[Account]:
-        """The money of each planned unit on each day that has passed."""
-        return [account for day in self.passed for account in day.accounts]
 
     @property
     def warnings(self) -> list[Diagnostic]:
@@ -208,10 +198,6 @@ class DayAccounts:
         powers_w = self._last_power_w[start_s].copy()
         powers_w[self._place[name]] = power_w
         self._last_power_w = {start_s: powers_w}
-
-    def due(self, timed: MarketInterval, power_w: FloatArray, paid_per_h: FloatArray) -> tuple[FloatArray, FloatArray]:
-        """Return each resource's cost of starts and stops, and its side payment. Both are zero until a day ends."""
-        return self.close(timed, power_w, _mean_price(power_w, paid_per_h) * (MILLION << PRICE_BITS), paid_per_h)[:2]
 
     def close(
         self,
@@ -250,16 +236,12 @@ class DayAccounts:
             due = due._replace(sold=sold, missing_reserve_w=missing_w)
             pooled = self._by_region(pooled_micro) * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
             due = due._replace(pooled_reserve=pooled, sold_losses=_sold_losses(day, timed))
-        else:
-            mean_price = _mean_price(power_w, paid_per_h)
-            places = ((name, self._place[name]) for name in day.outputs)
-            self.results[timed.start_s] = {name: (round(power_w[at]), float(mean_price[at])) for name, at in places}
         # A pricing rule may pay more or less than the LMP, and may even pay a unit that produces nothing.
         extra_micro_per_h = paid_per_h * MILLION - power_w * price / (MILLION << PRICE_BITS)
 
         @cache
         def prices_in(region: str) -> dict[str, int]:
-            places = (at for at in self._place.values() if not self._regions or self._regions[at] == region)
+            places = (at for at in self._place.values() if self._regions[at] == region)
             return carrier_prices((self._sites[at], round(power_w[at]), round(price[at])) for at in places)
 
         deliveries = {}
@@ -480,7 +462,7 @@ class DayAccounts:
         for region, planned in plans_for_chains(day).items():
             names = [unit.name for unit in planned.assets.units]
             deliveries = [Deliveries(tuple(interval.deliveries[name] for name in names)) for interval in billed]
-            members = [pair for pair in self._place.items() if not self._regions or self._regions[pair[1]] == region]
+            members = [pair for pair in self._place.items() if self._regions[pair[1]] == region]
             own_wh = {
                 carrier: {name: int(all_wh[place]) for name, place in members}
                 for carrier, all_wh in withdrawn_wh.items()
@@ -529,8 +511,3 @@ def withdrawn_w(sites: Sequence[Site], power_w: IntArray, carrier: str) -> IntAr
     """Return what resources at these sites take from a carrier. The last axis has the resources."""
     ratios = np.array([site.by_carrier(1 << RATIO_BITS).get(carrier, 0) for site in sites]) / (1 << RATIO_BITS)
     return np.asarray(np.rint(np.maximum(-power_w * ratios, 0)), np.int64)
-
-
-def _mean_price(power_w: FloatArray, paid_per_h: FloatArray) -> FloatArray:
-    """Return what each resource gets per MWh."""
-    return np.asarray(np.divide(paid_per_h * W_PER_MW, power_w, out=np.zeros_like(power_w), where=power_w != 0))

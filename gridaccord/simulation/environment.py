@@ -24,7 +24,7 @@ from pettingzoo import ParallelEnv
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import interval_at
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
-from gridaccord.simulation.outcome import Outcome
+from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
@@ -182,7 +182,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             infos,
         )
 
-    def _run_interval(self, mark_up: FloatArray) -> Outcome:
+    def _run_interval(self, mark_up: FloatArray) -> ClearedOutcome:
         outcome = self._simulation.step(mark_up)
         log = self._simulation.monitor.log
         if self._warn and (new_kinds := log.kinds - self._warned):
@@ -216,7 +216,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             raise ConfigurationError(f"action of {agent}: give {count} finite mark-ups, or one for all")
         return np.asarray(values.clip(space.low, space.high))
 
-    def _observations(self, last: Outcome | None) -> dict[str, _Vector]:
+    def _observations(self, last: ClearedOutcome | None) -> dict[str, _Vector]:
         setting, simulation = self.setting, self._simulation
         features, demand_mw = np.zeros((len(setting.resources), len(RESOURCE_FEATURES))), 0.0
         if not simulation.is_over:

@@ -287,14 +287,14 @@ class Bidders:
         self,
         tables: OfferTables,
         strategies: Strategies,
-        committed: Mapping[str, Bidder] = MappingProxyType({}),
-        target_of: Callable[[str, int], Target] | None = None,
-        store_class: type[Store] = Store,
-        fitted: Callable[[str, int, Curve], Curve] | None = None,
+        committed: Mapping[str, Bidder],
+        target_of: Callable[[str, int], Target],
+        store_class: type[Store],
+        fitted: Callable[[str, int, Curve], Curve] | None,
     ) -> None:
         """The bidders that have sold a day ahead are keyed by resource. Raises FleetError.
 
-        `target_of` returns the target of a store in an interval, if it is not that of the tables' outlook.
+        `target_of` returns the target of a store in an interval.
         `fitted` turns the offer of a resource in an interval into the offer that the market clears.
         """
         self._fitted = fitted
@@ -312,7 +312,6 @@ class Bidders:
             tables,
             {name: plans[market.region_of_site[at]] for name, at in site_of.items() if plans},
         )
-        target_of = target_of or tables.outlook.target
         if market.case.grid.terminals:
             idle_units = sum(unit.min_mw == 0 for unit in sharing_units(market.case.grid))
             target_of = partial(_with_unplanned_power, target_of, idle_units * HELD_W)
@@ -385,21 +384,17 @@ class Bidders:
         self._slots = [max(count, len(curve.steps)) for count, curve in zip(self._slots, curves, strict=True)]
         return self._tables.book(number, curves, self._slots)
 
-    def operate(
-        self, number: int, power_w: FloatArray, price: FloatArray, extra_per_h: FloatArray | None = None
-    ) -> None:
+    def operate(self, number: int, power_w: FloatArray, price: FloatArray) -> None:
         """End the interval. The arrays have an entry for each resource; `price` has the unit of schedules.
 
-        Strategies then wait for `settle`. A caller that settles nothing gives what it pays besides the price instead.
+        Strategies then wait for `settle`.
         """
         for place, bidder in enumerate(self._bidders, len(power_w) - len(self._bidders)):
             result = number, round(power_w[place]), round(price[place])
-            if not isinstance(bidder, Strategic):
-                bidder.operate(*result)
-            elif extra_per_h is None:
+            if isinstance(bidder, Strategic):
                 bidder.run(*result)
             else:
-                bidder.operate(*result, float(extra_per_h[place]))
+                bidder.operate(*result)
 
     def settle(self, number: int, profit: FloatArray) -> None:
         """Tell each strategy its result in the interval that has ended. Raises FleetError."""

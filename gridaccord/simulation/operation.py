@@ -1,17 +1,12 @@
-"""The tables that follow from offers and their dispatch alone, and some figures of an interval as powers."""
+"""The tables that follow from offers and their dispatch alone."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
 
 import numpy as np
 
-from actors.fleet.area_price import identity_by_name
-from actors.fleet.roles import Role
-from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, MarketRules
-from gridaccord.figures.definitions import all_figures
 from gridaccord.figures.tables import Resources, Tables
 from gridaccord.simulation.book import Book, shed_w
 from topology.arrays import FloatArray
@@ -44,41 +39,3 @@ def tables_of_offers(
         value=value * hours,
         forgone_value=forgone * hours,
     )
-
-
-@dataclass(frozen=True, slots=True)
-class Operation:
-    """Figures of an interval in MW and money per hour, without starts and stops. `demand_mw` is the gross demand."""
-
-    production_cost: float
-    flexed_cost: float
-    demand_mw: float
-    curtailed_mw: float
-    flexed_mw: float
-    shed_mw: float
-    charged_mw: float
-    discharged_mw: float
-
-
-def operations(
-    values: Mapping[str, FloatArray], hours: Sequence[float], discount_factors: Sequence[float] = (1.0,)
-) -> list[Operation]:
-    """Return the operation of each interval, given the values of its figures. The `hours` weigh its money."""
-    energies = ("gross_demand", "curtailed", "flexed", "shed", "charged", "discharged")
-    costs = values["production_cost"] - values["switching_cost"], values["flexed_cost"]
-    sums = np.array([*costs, *(values[f"{name}_mwh"] for name in energies)]).sum(axis=2)
-    sums[len(costs) :] *= discount_factors
-    return [Operation(*row) for row in (sums / [length_h or 1 for length_h in hours]).T.tolist()]
-
-
-def operation(rows: Iterable[tuple[str, Curve, int]], stores: Container[str] = ()) -> Operation:
-    """Add up resources that have only a name, an offer and an injection in W, as programs of earlier releases do."""
-    given = list(rows)
-    identities = [identity_by_name(name) for name, _, _ in given]
-    identities = [replace(known, role=Role.STORE) if known.own_name in stores else known for known in identities]
-    resources = Resources(identities, [""] * len(given), [""])
-    book = Book.of_curves([curve for _, curve, _ in given])
-    tables = tables_of_offers(
-        resources, [book], np.array([[power_w for _, _, power_w in given]], float), np.ones((1, 1))
-    )
-    return operations(all_figures(tables), [1.0])[0]

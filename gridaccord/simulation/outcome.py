@@ -14,12 +14,16 @@ from topology.arrays import FloatArray
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class ClearedOutcome:
     """The result of an interval. Money is that of the whole interval.
 
     `lmp` and `prices` are by bus, and `flow_mw` by real branch and link.
     The other arrays have an entry for each resource.
     `value` is the true worth of its withdrawal, as far as it bids.
+    `book` has the offers that were cleared, and `honest` the true costs.
+    `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
+    With two stages, `sold` is the day-ahead market. The two arrays after it are by store, like `stored_mwh`. The others
+    are rows of `gridaccord.figures.tables`.
     """
 
     lmp: FloatArray
@@ -31,25 +35,8 @@ class Outcome:
     cost: FloatArray
     value: FloatArray
     price_paid: FloatArray
-    extra: float
-    flexed_cost: float
     shed_mwh: float
     stored_mwh: FloatArray
-
-    @property
-    def profit(self) -> FloatArray:
-        return self.payment + self.value - self.cost
-
-
-@dataclass(frozen=True, slots=True)
-class ClearedOutcome(Outcome):
-    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
-
-    `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
-    With two stages, `sold` is the day-ahead market. The two arrays after it are by store, like `stored_mwh`. The others
-    are rows of `gridaccord.figures.tables`.
-    """
-
     book: Book
     honest: Book
     cleared: Dispatch
@@ -70,3 +57,7 @@ class ClearedOutcome(Outcome):
     pooled: FloatArray | float = 0.0
     """Each region receives this sum from the others for reserve and losses."""
     pooled_uplift: FloatArray | float = 0.0
+
+    @property
+    def profit(self) -> FloatArray:
+        return self.payment + self.value - self.cost

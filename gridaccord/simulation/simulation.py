@@ -34,7 +34,6 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import check_lacks_feeders
 from coordinator.market.voltages import Voltages
-from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.look_ahead.inventory import Inventory
 from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
@@ -56,7 +55,6 @@ from gridaccord.simulation.incidents.payments import (
     lacking_refunds,
     note_deficits,
     note_loss_error,
-    note_loss_prices,
     note_missing_reserve,
     note_uneven,
     note_uplift,
@@ -224,9 +222,9 @@ class Simulation:
         self.pickup_gap_cost = 0.0
         """The most that another pick-up of lost power could have saved, since any warm-up."""
         self.feeder_gap_cost = 0.0
+        """The most that the feeders that bid in their parents could have earned in addition, since any warm-up."""
         self.lone_plan_gap_cost = 0.0
         self.loss_doubt_cost = 0.0
-        """The most that the feeders that bid in their parents could have earned in addition, since any warm-up."""
         self.store_tolerance_cost = 0.0
         """The most that stores could have saved by meeting their targets to the watt, since any warm-up."""
         self._loss_refunds = LossRefunds(setting, self.tally.resources)
@@ -347,11 +345,6 @@ class Simulation:
     @property
     def is_over(self) -> bool:
         return self.number == len(self.setting.market.intervals)
-
-    @property
-    def settled(self) -> list[Account]:
-        """The money of each planned unit on each day that has passed."""
-        return self.days.accounts.settled if self.days else []
 
     @property
     def strategy_results(self) -> dict[str, list[Settled]]:
@@ -535,8 +528,6 @@ class Simulation:
             cost=np.where(is_store, self._store_costs_per_h(power_w), cost_per_h) * hours + switching_cost,
             value=np.where(is_store, 0.0, value_per_h) * hours,
             price_paid=price_paid,
-            extra=float(extra_payment.sum() + np.maximum(side_payment, 0).sum()),
-            flexed_cost=float(forgone_per_h[setting.is_load].sum()) * hours,
             shed_mwh=float(unserved_w.sum()) * timed.energy_hours / W_PER_MW,
             stored_mwh=stored_mwh,
             cleared=cleared,
@@ -692,8 +683,7 @@ class Simulation:
         flow_w = outcome.cleared.flow_w
         note_nameplates(self.monitor, cleared, flow_w, outcome.cleared.voltages)
         if (losses := outcome.cleared.losses) is not None and self._rule is nodal:
-            note = note_loss_error if self.monitor.roster.rules.curves_losses else note_loss_prices
-            note(self.monitor, cleared, losses, flow_w)
+            note_loss_error(self.monitor, cleared, losses, flow_w)
         if stated := outcome.cleared.voltages:
             note_low_voltages(self.monitor, cleared, stated)
             note_head_limits(self.monitor, cleared, stated)

@@ -88,7 +88,7 @@ def positions(
         for period, offers in enumerate(inputs.offers):
             most_w = {offer.id: Curve.of(offer).highest_w for offer in offers if offer.id in names}
             most_w |= {unit.name: (unit.output(period) or Output(0)).max_w for unit in inputs.assets.units}
-            holders = awards_in(day.priced[region], period) if day.stage.has_losses and rules.has_anchors else {}
+            holders = awards_in(day.priced[region], period) if day.stage.has_losses else {}
             unplanned = {
                 offer.id: Output.of(offer) for offer in day.inputs[region].offers[period] if offer.id in holders
             }

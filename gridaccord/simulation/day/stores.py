@@ -202,10 +202,10 @@ class RunningStores:
         limits = self._limits(number, len(expected))
         levels = [max(self.bidders[store.name].level, 0) for store in self._stores]
         solve = partial(self._solve, number, limits, levels, is_priced=not keeps_positions)
-        # Positions come from a plan that has weighed its starts. And a run of an earlier protocol version must repeat
-        # its offers when it is resumed.
-        weighs_starts = rules.has_anchors and not keeps_positions
-        periods, program, plan = with_likely_starts(expected, solve, quick, rules) if weighs_starts else solve(expected)
+        # Positions come from a plan that has weighed its starts.
+        periods, program, plan = (
+            solve(expected) if keeps_positions else with_likely_starts(expected, solve, quick, rules)
+        )
         rest_of_day = self._rest_of_day(number)
         position_w = self._position_w[rest_of_day]
         least_wh = self._callable_down_to_wh(number, limits)

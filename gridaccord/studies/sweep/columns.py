@@ -8,7 +8,7 @@ import pyarrow as pa
 from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
-from actors.fleet.area_price import PricedDemand, weighted_lmp
+from actors.fleet.area_price import weighted_lmp
 from gridaccord.figures import definitions
 from gridaccord.figures.columns import Column
 from gridaccord.studies.sweep.diagnostics import (
@@ -78,7 +78,7 @@ _FIRST = (
     " redispatch_mwh redispatch_cost co2_t planned_cost forecast_error_cost day_ahead_payments reserve_payments"
     " reserve_cost quick_starts beyond_limits_mwh warnings missing_mwh spilled_mwh"
 )
-"""Programs may know these columns by their order, so further ones follow them."""
+"""The first columns of the table, in their order. All other figures follow them."""
 DIAGNOSTICS = Column("diagnostics", _TEXT, "", "a JSON list of the diagnostics, each with its `code` and `kind`")
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 FOLDER = Column("folder", _TEXT, "", "with `hourly`, `part_days` or `chains`: the folder of its study or run")
@@ -109,10 +109,6 @@ def row_of_totals(totals: Mapping[str, float]) -> dict[str, JsonValue]:
 def row_of(day: MarketDay) -> dict[str, JsonValue]:
     """Return the results of a combination by column."""
     all_of = day.intervals
-    paid = {
-        region: [PricedDemand(one.prices[region].lmp, one.prices[region].demand * one.energy_hours) for one in all_of]
-        for region in all_of[0].prices
-    }
     means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
     switching = day.totals["switching_cost"]
     profits = {unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits}
@@ -134,7 +130,7 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "seconds": day.seconds,
         "lmp_mean": _mean([*means.values()]) if means else None,
         **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
-        **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
+        **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in day.prices.items()},
         **{PROFIT_PREFIX + unit: profit for unit, profit in profits.items()},
     }
 

@@ -33,12 +33,7 @@ class _PartRow(TypedDict):
 class _PartFigures(DayFigures):
     def figures(self, totals: Mapping[str, float]) -> _PartRow:
         day = self.day(totals)
-        demand_mwh = {
-            LMP_PREFIX + region: sum(
-                interval.prices[region].demand * interval.energy_hours for interval in day.intervals
-            )
-            for region in day.intervals[0].prices
-        }
+        demand_mwh = {LMP_PREFIX + region: sum(part.demand for part in own) for region, own in day.prices.items()}
         return _PartRow(row=row_of(day), demand_mwh=demand_mwh)
 
 

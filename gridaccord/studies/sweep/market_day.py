@@ -7,8 +7,8 @@ called the central optimum.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import compress
 from math import isnan
@@ -24,11 +24,9 @@ from coordinator.market.offers import MICRO, MarketRules, tabulate
 from coordinator.market.sites import electric_shares
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.scenario.cases import Row
-from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.horizon import networks_of
 from gridaccord.scenario.market_model import Reshape
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.simulation.operation import Operation, operations
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.security.simulated import SimulatedSecurity
@@ -41,6 +39,7 @@ from gridaccord.studies.sweep.foresight import Foresight, foresight
 from gridaccord_base.diagnostics import (
     Diagnostic,
 )
+from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Case
 
@@ -51,34 +50,23 @@ _FLOOR_PER_H = MarketRules().gap_floor_micro_per_h / MICRO
 
 @dataclass(frozen=True, slots=True)
 class IntervalFigures:
-    """The results of an interval, in MW and money per hour.
+    """The results of an interval, in money per hour.
 
     `objective` is the total cost of accepted offers, including those of stores. `central` is this cost at the central
-    optimum. `operation` has the production cost. `profits` has the revenue of each unit, less its true cost; a day's
-    starts and side payments count in its last interval. `prices` has the demand-weighted average LMP of each region.
+    optimum. `profits` has the revenue of each unit, less its true cost; a day's starts and side payments count in its
+    last interval.
     """
 
     hours: float
-    operation: Operation
     profits: Mapping[str, float]
     objective: float
     central: float
     rounds: int
     bytes_sent: int
     disclosed_share: float
-    prices: Mapping[str, PricedDemand]
-    mean_prices: Mapping[str, float] = field(default_factory=dict)
+    mean_prices: Mapping[str, float]
     """The plain mean of the LMPs of each region's buses for electricity."""
-    discount_factor: float = 1.0
-
-    @property
-    def energy_hours(self) -> float:
-        return self.hours / self.discount_factor
-
-    @property
-    def profit(self) -> float:
-        """The profit of all units together."""
-        return sum(self.profits.values())
+    discount_factor: float
 
     @property
     def gap(self) -> float:
@@ -90,26 +78,33 @@ class IntervalFigures:
 class MarketDay:
     """The results of all intervals of a combination.
 
-    `stored_mwh` is the energy in all batteries at the end. `stored_value` = (final energy - initial energy) * price,
-    summed over all stores. The price comes from `look_ahead.inventory`. `foresight` has the lowest cost
-    that is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
+    `stored_mwh` is the energy in all batteries at the end. `foresight` has the lowest cost that is possible if all
+    intervals are known in advance. It is None unless the study asks for this comparison.
     """
 
     intervals: tuple[IntervalFigures, ...]
+    regions: tuple[str, ...]
+    figures: Mapping[str, FloatArray]
+    """The values of each figure by interval and region, as a study has them."""
     stored_mwh: float
-    stored_value: float
     foresight: Foresight | None
     seconds: float
-    accounts: tuple[Account, ...] = ()
-    """The money of each committed unit on each day."""
-    totals: Mapping[str, float] = field(default_factory=dict)
+    totals: Mapping[str, float]
     """The totals of the simulation, as a study has them."""
-    diagnostics: tuple[Diagnostic, ...] = ()
+    diagnostics: tuple[Diagnostic, ...]
     security_verdict: str | None = None
 
-
-_Unfinished = partial[IntervalFigures]
-"""The figures of an interval without `operation` and `prices`, which the simulation adds up later."""
+    @property
+    def prices(self) -> dict[str, list[PricedDemand]]:
+        """The demand-weighted average LMP of each region in each interval, with its demand in MWh."""
+        prices: dict[str, list[PricedDemand]] = {region: [] for region in self.regions}
+        for row, interval in enumerate(self.intervals):
+            demand_mw = self.figures["demand_mwh"][row] * interval.discount_factor / (interval.hours or 1)
+            demand_mwh = (demand_mw * (interval.hours / interval.discount_factor)).tolist()
+            lmps = self.figures["lmp_weighted"][row].tolist()
+            for own, lmp, mwh in zip(prices.values(), lmps, demand_mwh, strict=True):
+                own.append(PricedDemand(None if isnan(lmp) else lmp, mwh))
+        return prices
 
 
 def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | None = None) -> MarketDay:
@@ -154,12 +149,11 @@ class DayFigures:
         self._study = study
         self._simulation = simulation
         self._started_s = time.perf_counter()
-        self._earlier_accounts = len(simulation.settled)
         # The central optimum and the foresight always let the regions trade.
         trading = replace(setting.market, reshapes=(partial(scaled_ties, scale=study.tie_line_scale),))
         self._networks = [*networks_of(trading.case.grid, trading.intervals, trading.network_of)]
         self._units = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
-        self._intervals: list[_Unfinished] = []
+        self._intervals: list[IntervalFigures] = []
 
     def add(self, outcome: ClearedOutcome) -> None:
         network = self._networks[self._simulation.number - 1]
@@ -175,26 +169,15 @@ class DayFigures:
         # The foresight knows no budgets, so it would promise a saving that a binding one forbids.
         has_foresight = self._study.foresight and not any(setting.market.budget_prices)
         return MarketDay(
-            tuple(self._finished_intervals()),
+            tuple(self._intervals),
+            simulation.tally.resources.regions,
+            simulation.tally.by_interval({})[0],
             float(simulation.stored_mwh[is_battery].sum()),
-            totals["stored_value"],
             self._foresight() if has_foresight and len(self._intervals) == len(self._networks) else None,
             time.perf_counter() - self._started_s,
-            tuple(simulation.settled[self._earlier_accounts :]),
             totals,
             (*simulation.diagnostics, *stored_value_warnings(totals)),
         )
-
-    def _finished_intervals(self) -> Iterator[IntervalFigures]:
-        tally = self._simulation.tally
-        values, _ = tally.by_interval({})
-        hours = [unfinished.keywords["hours"] for unfinished in self._intervals]
-        factors = [unfinished.keywords["discount_factor"] for unfinished in self._intervals]
-        for row, operation in enumerate(operations(values, hours, factors)):
-            demands_mw = (values["demand_mwh"][row] * factors[row] / (hours[row] or 1)).tolist()
-            lmps = (None if isnan(lmp) else lmp for lmp in values["lmp_weighted"][row].tolist())
-            prices = dict(zip(tally.resources.regions, map(PricedDemand, lmps, demands_mw), strict=True))
-            yield self._intervals[row](operation=operation, prices=prices)
 
     def _foresight(self) -> Foresight:
         simulation = self._simulation
@@ -213,7 +196,7 @@ class DayFigures:
 
 def _figures_of(
     simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, units: Mapping[str, int], is_alone: bool
-) -> _Unfinished:
+) -> IntervalFigures:
     """Return the figures of the interval that has just run. `network` is that of the central optimum."""
     setting, tables, market = simulation.setting, simulation.setting.tables, simulation.setting.market
     hours = market.intervals[simulation.number - 1].hours
@@ -238,8 +221,7 @@ def _figures_of(
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
         if carrier == ELECTRICITY and network.real_id[bus] == bus:
             lmps.setdefault(market.region_of_site[bus], []).append(lmp)
-    return partial(
-        IntervalFigures,
+    return IntervalFigures(
         hours=hours,
         discount_factor=market.intervals[simulation.number - 1].discount_factor,
         profits=Row(units, (outcome.profit[setting.is_unit] / (hours or 1)).tolist()),

@@ -36,7 +36,7 @@ from gridaccord.studies.sweep.diagnostics import (
 from gridaccord.studies.sweep.hourly import job_of, row_of_job
 from gridaccord.studies.sweep.market_day import run_day
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
-from gridaccord.studies.tasks.pool import Crash, TaskPool, check_libraries
+from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.verdicts import DiagnosticWarning, StrictError
@@ -84,12 +84,6 @@ def run_combination(combination: Combination, case: Case) -> Row:
         return {**given, **row_of(run_day(combination.scenario, combination.study, case, combination.rule))}
     except _FAILURES as error:
         return given | error_cells(error)
-
-
-def run_on_worker(combination: Combination, case: Case, libraries: Mapping[str, str]) -> Row:
-    """Return the row of a combination. Raises ServiceError if this machine has different library versions."""
-    check_libraries(libraries)
-    return run_combination(combination, case)
 
 
 def sweep(

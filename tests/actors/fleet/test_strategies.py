@@ -129,7 +129,9 @@ def test_six_learners_earn_more_than_honest_units() -> None:
     learning = read_scenario(EXAMPLE / "market.yaml")
     case, study = read_case(learning.case), Study(foresight=False)
     honest = learning.model_copy(update={"strategies": ()})
-    profits = [sum(one.profit for one in run_day(given, study, case).intervals) for given in (learning, honest)]
+    profits = [
+        sum(sum(one.profits.values()) for one in run_day(given, study, case).intervals) for given in (learning, honest)
+    ]
     assert profits[0] > 1.2 * profits[1] > 0
     lines = LEARNER.partition("class ")[2].splitlines()
     assert len([line for line in lines if line.strip()]) < 20

@@ -7,6 +7,7 @@ from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.studies.sweep import combinations
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord
+from tests.support.operations import operations
 from tests.topology.pypsa.test_writing import rows
 from topology.csv_folder import write_csv_folder
 from topology.grid import Bus, Case, CostRow, Grid, Resource
@@ -26,6 +27,6 @@ def test_only_money_is_discounted(tmp_path):
         assert [totals[name] for name in ("production_cost", "co2_t", "shed_mwh")] == pytest.approx([30_000, 600, 200])
         assert totals["shed_cost"] == pytest.approx(100 * result.lmp["town"].iloc[1])
     assert list(result.intervals["hours"]) == [10, 10]
-    assert day.intervals[1].operation.shed_mw == pytest.approx(20)
+    assert operations(day)[1].shed_mw == pytest.approx(20)
     printed = gridaccord("couple", tmp_path).out
     assert all(text in printed for text in ("in 20 h", "600.00 t", "30,000.00"))

@@ -18,6 +18,7 @@ from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.runs.runner.support import run
 from tests.gridaccord.support import ROOT
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from tests.support.operations import operations
 from topology.case_files import read_case
 
 pytestmark = pytest.mark.slow
@@ -91,5 +92,5 @@ def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_non
     tables = read_tables(tmp_path / "run" / FOLDER)
     used = {row["resource"] for row in tables["dispatch"].to_pylist() if row["power_mw"]}
     assert {"storage-fish", "storage-old_lake-9aa8f8b5"} <= used
-    in_memory = [one.operation.production_cost for one in day.intervals]
+    in_memory = [one.production_cost for one in operations(day)]
     assert tables["intervals"]["production_cost_eur_per_h"].to_pylist() == pytest.approx(in_memory)

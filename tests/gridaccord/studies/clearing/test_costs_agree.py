@@ -20,6 +20,7 @@ from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord, hour, two_buses
+from tests.support.operations import operations
 from topology.case_files import read_case
 from topology.grid import CostRow, Resource, SeriesRow
 
@@ -78,14 +79,14 @@ def test_every_command_and_an_independent_program_agree(tmp_path: Path, polynomi
     cleared = [gridaccord("clear", folder, "--time", hour(place), "--json").json for place in range(len(DEMAND_MW))]
     (coupled,) = gridaccord("couple", folder, "--json").json["scenarios"]
     scenario = Scenario(name="same", case=folder, devices=Devices(flexible_share=0.0))
-    ran = run_day(scenario, Study(), read_case(folder)).intervals
+    ran = run_day(scenario, Study(), read_case(folder))
     for costs in (
         [one["objective"] for one in cleared],
         [one["production_cost"] for one in cleared],
         [one["objective"] for one in coupled["interval_results"]],
         [one["production_cost"] for one in coupled["interval_results"]],
-        [one.objective for one in ran],
-        [one.operation.production_cost for one in ran],
+        [one.objective for one in ran.intervals],
+        [one.production_cost for one in operations(ran)],
     ):
         assert costs == pytest.approx(expected)
     assert coupled["production_cost"] == pytest.approx(sum(expected))
@@ -122,10 +123,10 @@ def test_demand_that_only_a_series_has_is_served_by_every_command(tmp_path: Path
     units, costs = [Resource("G", "a", 0.0, 200.0)], [CostRow("G", polynomial=(0.0, 20.0))]
     case = two_buses(tmp_path, units=units, demand_mw=0.0, costs=costs, series=series)
     (coupled,) = gridaccord("couple", case, "--json").json["scenarios"]
-    (ran,) = run_day(
-        Scenario(name="series", case=case, devices=Devices(flexible_share=0.0)), Study(), read_case(case)
-    ).intervals
-    assert [coupled["production_cost"], ran.operation.production_cost] == pytest.approx([2000.0, 2000.0])
+    (ran,) = operations(
+        run_day(Scenario(name="series", case=case, devices=Devices(flexible_share=0.0)), Study(), read_case(case))
+    )
+    assert [coupled["production_cost"], ran.production_cost] == pytest.approx([2000.0, 2000.0])
 
 
 def test_a_unit_that_must_take_nothing_offers_as_one_without_that_series(tmp_path: Path) -> None:

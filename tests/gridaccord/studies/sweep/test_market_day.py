@@ -16,6 +16,7 @@ from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.exchange import ExchangeKind
 from gridaccord.studies.sweep.market_day import MarketDay, run_day
 from tests.gridaccord.support import JANUARY, hour, two_buses
+from tests.support.operations import operations
 from topology.case_files import read_case
 from topology.grid import CostRow, Resource, SeriesRow
 
@@ -43,14 +44,14 @@ def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
     case = read_case(JANUARY)
     study = CaseStudy(case, Settings(relax_minimum=True))
     results = [study.couple(interval) for interval in run_intervals(case, "", HOURS)]
-    found = day(stored=False).intervals
-    for ours, theirs in zip(found, results, strict=True):
-        assert ours.objective == pytest.approx(theirs.objective)
-        assert ours.operation.production_cost == pytest.approx(theirs.production_cost)
-        assert {name: price.lmp for name, price in ours.prices.items()} == pytest.approx(
+    found = day(stored=False)
+    for row, (ours, theirs) in enumerate(zip(operations(found), results, strict=True)):
+        assert found.intervals[row].objective == pytest.approx(theirs.objective)
+        assert ours.production_cost == pytest.approx(theirs.production_cost)
+        assert {name: prices[row].lmp for name, prices in found.prices.items()} == pytest.approx(
             {region["name"]: region["lmp_weighted"] for region in theirs.regions}
         )
-        assert ours.operation.curtailed_mw == pytest.approx(sum(power["mw"] for power in theirs.curtailed))
+        assert ours.curtailed_mw == pytest.approx(sum(power["mw"] for power in theirs.curtailed))
 
 
 @pytest.mark.heavy
@@ -68,9 +69,9 @@ def test_it_is_the_same_each_time_and_the_seed_does_not_move_batteries() -> None
 
 def test_state_of_charge_follows_from_what_batteries_did() -> None:
     found = day()
-    moved = sum(one.operation.charged_mw * 0.9**0.5 - one.operation.discharged_mw / 0.9**0.5 for one in found.intervals)
+    moved = sum(one.charged_mw * 0.9**0.5 - one.discharged_mw / 0.9**0.5 for one in operations(found))
     assert found.stored_mwh == pytest.approx(400 + moved, abs=1e-3)
-    assert any(one.operation.charged_mw + one.operation.discharged_mw for one in found.intervals)
+    assert any(one.charged_mw + one.discharged_mw for one in operations(found))
 
 
 @pytest.mark.slow
@@ -94,7 +95,7 @@ def test_customers_give_up_demand_at_their_price_and_what_nobody_serves_is_shed(
         series=series,
     )
     scenario = Scenario(name="short", case=case)
-    quiet, short = run_day(scenario, Study(), read_case(case)).intervals
-    assert (quiet.operation.flexed_mw, quiet.operation.shed_mw) == pytest.approx((100 * 0.05 * 2 / 3, 0.0), rel=1e-3)
-    assert short.operation.flexed_mw == pytest.approx(130 * 0.05, rel=1e-3)
-    assert short.operation.shed_mw == pytest.approx(130 - 6.5 - 110, rel=1e-3)
+    quiet, short = operations(run_day(scenario, Study(), read_case(case)))
+    assert (quiet.flexed_mw, quiet.shed_mw) == pytest.approx((100 * 0.05 * 2 / 3, 0.0), rel=1e-3)
+    assert short.flexed_mw == pytest.approx(130 * 0.05, rel=1e-3)
+    assert short.shed_mw == pytest.approx(130 - 6.5 - 110, rel=1e-3)

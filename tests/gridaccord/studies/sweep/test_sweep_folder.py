@@ -12,7 +12,8 @@ from coordinator.node.setup.errors import ServiceError
 from gridaccord.studies.sweep import sweep_folder
 from gridaccord.studies.sweep.combinations import Sweep, read_sweep
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
-from gridaccord.studies.sweep.sweeping import run_combination, run_on_worker, sweep
+from gridaccord.studies.sweep.sweeping import run_combination, sweep
+from gridaccord.studies.tasks.pool import _call
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.studies.sweep.support import sweep_file
 from tests.gridaccord.support import two_buses
@@ -86,7 +87,7 @@ def test_a_folder_that_moved_is_still_finished(tmp_path: Path) -> None:
 def test_a_worker_with_other_libraries_is_refused(tmp_path: Path) -> None:
     plan, case = small_sweep(tmp_path)
     with pytest.raises(ServiceError, match=r"has numpy \S+ instead of 1\.0; install the same versions"):
-        run_on_worker(plan.combinations[0], read_case(case), library_versions() | {"numpy": "1.0"})
+        _call(library_versions() | {"numpy": "1.0"}, run_combination, plan.combinations[0], read_case(case))
 
 
 def test_a_folder_is_new_or_a_sweeps(tmp_path: Path) -> None:
