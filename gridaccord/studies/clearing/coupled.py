@@ -107,7 +107,6 @@ class IntervalResult:
         place_of = {name: place for place, name in enumerate(self._setting.tables.names)}
         self._ids = {place_of[name]: shown for name, shown in ids.items() if name in place_of}
         self._power_w, self._exact_w = self._powers_w()
-        self._curtailed_mw = self._book.curtailed_w(self._exact_w, self._resources) / W_PER_MW
 
         self.interval = interval
         self.coupling = cleared.coupling
@@ -273,7 +272,8 @@ class IntervalResult:
     def _dispatch(self) -> Iterator[Sequence[object]]:
         """Yield the dispatch of each unit and store. A converter's power is what it draws."""
         offered_w = self._book.fixed_w + self._book.offered_w
-        powers_mw = np.array([self._exact_w / W_PER_MW, offered_w / W_PER_MW, self._curtailed_mw]).T.tolist()
+        curtailed_w = self._book.curtailed_w(self._exact_w, self._resources)
+        powers_mw = (np.array([self._exact_w, offered_w, curtailed_w]) / W_PER_MW).T.tolist()
         for place, unit in self._ids.items():
             yield unit, self._network.real_id[self._setting.tables.sites[place]], *powers_mw[place]
 
@@ -287,10 +287,11 @@ class IntervalResult:
         power_w = np.where(self._setting.is_load, np.rint(self._exact_w), self._exact_w)
         demand_mw = (np.maximum(-power_w, 0) * ~self._resources.gives_back / W_PER_MW).tolist()
         priced: list[list[PricedDemand]] = [[] for _ in lmp]
-        for place, bus in enumerate(network.real_site[self._setting.site].tolist()):
-            if bus < network.bus_count and (
-                place in self._ids or demand_mw[place] or network.bus_ids[bus] in self.interval.demand_mw
-            ):
+        bus_of = network.real_site[self._setting.site].tolist()
+        loads = np.flatnonzero(self._setting.is_load).tolist()
+        loads = [load for load in loads if demand_mw[load] or network.bus_ids[bus_of[load]] in self.interval.demand_mw]
+        for place in (*self._ids, *loads):
+            if (bus := bus_of[place]) < network.bus_count:
                 priced[bus].append(PricedDemand(lmp[bus], demand_mw[place]))
         return priced
 
@@ -431,12 +432,13 @@ class IntervalResult:
             at_buses_w[self._network.real_id[site]] += power_w
         return _powers((f"bus {bus}", power_w / W_PER_MW) for bus, power_w in at_buses_w.items())
 
-    def _curtailed(self, sites: Iterable[str]) -> list[Row]:
+    def _curtailed(self, curtailed_w: Mapping[str, int]) -> list[Row]:
         """Return the curtailed power of each unit. Negative demand injects power, so it can be curtailed too."""
         powers = [(f"unit {unit['unit']} at bus {unit['bus']}", unit["curtailed_mw"]) for unit in self.dispatch]
-        at_sites = zip(self._setting.tables.sites, self._curtailed_mw.tolist(), strict=True)
-        of_demand = dict(compress(at_sites, self._setting.is_load))
-        powers += ((f"negative demand at bus {bus}", of_demand.get(bus, 0.0)) for bus in sites)
+        for bus, power_w in curtailed_w.items():
+            fixed_w = np.maximum(self._book.fixed_w, 0) * (self._setting.site == self._network.site_ids.index(bus))
+            of_units = int(fixed_w[~self._setting.is_load].sum()) / int(fixed_w.sum())
+            powers.append((f"negative demand at bus {bus}", power_w * (1 - of_units) / W_PER_MW))
         return _powers((name, mw) for name, mw in powers if mw)
 
     def _violations(self) -> list[Row]:
