@@ -6,15 +6,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from coordinator.day_ahead.books import DayAhead
-from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import CONNECTION, GRID_CHANGE
 from coordinator.interval.chain.region_records import NamedResource, Resource
-from coordinator.interval.chain.terms import TERMS, MarketTerms
 from coordinator.interval.statements.grids import BranchChange, GridChange
 from coordinator.ledger.machine.agreements import Agreement
-from coordinator.ledger.machine.state import PROPOSE, SIGNAL, Change
+from coordinator.ledger.machine.state import PROPOSE, SIGNAL
 from coordinator.node.network.client import Client
-from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import carry_out
 from gridaccord.operation.planning.states import Reports
 from gridaccord_base.errors import ConfigurationError
@@ -70,10 +67,6 @@ def test_a_strict_check_of_a_gateway_fails_on_its_forecast(tmp_path):
 def test_a_plan_names_what_changes_during_its_day(tmp_path):
     with pilot(tmp_path, series([0.65] * 2)) as live:
         live.send("town", GRID_CHANGE, GridChange("slip", at(0), branches=(BranchChange("none", in_service=False),)))
-        with live.view("hub") as view:
-            market = HubIntervals.of(view).parameters
-        terms = MarketTerms(at(1), bytes(32), market.topology, market.regions)
-        live.call("upland", signal(Home(live.programs.home("upland")), Change(TERMS, terms.encode())))
         reports = Reports(available_w={"unit-engine": 3 * M // 2, "storage-bat": 0})
         (town,) = live.plan(hours(0, 2), ["town"], alone=True, reports=reports)
         shown = gridaccord("grid", "show", live.programs.home("town"), "--json").json

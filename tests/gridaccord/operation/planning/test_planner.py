@@ -203,7 +203,7 @@ def test_a_planner_waits_while_a_chain_raises_its_version(tmp_path, monkeypatch)
             with pytest.raises(CallFailed, match="chain town trades again once its nodes have lifted it") as failed:
                 live.plan(hours(0, 4), ["town"], alone=True)
         assert failed.value.is_transient
-        (town,) = live.plan(hours(0, 4), ["town"], alone=True)
+        _, town = live.plan(hours(0, 4))
     assert town.planned
 
 
