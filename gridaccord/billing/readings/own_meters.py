@@ -66,8 +66,11 @@ class Calls(Protocol):
 class OwnMeters:
     """Signs and sends for one organization. `state` is the gateway's `state_folder`, so both use the same keys."""
 
-    def __init__(self, ledger: RegionLedger, calls: Calls, state: Path, values_at_once: int = _VALUES_AT_ONCE) -> None:
-        self.ledger, self._calls, self.state, self.values_at_once = ledger, calls, state, values_at_once
+    def __init__(self, ledger: RegionLedger, calls: Calls, state: Path) -> None:
+        self.ledger = ledger
+        self._calls = calls
+        self.state = state
+        self.values_at_once = _VALUES_AT_ONCE
         self.organization, self.chain_id = calls.organization, calls.genesis.chain_id
         self._secret = meter_secret(state.absolute().parents[1], self.chain_id)
         self._keys: dict[str, Signer] = {}

@@ -45,6 +45,7 @@ from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _PAUSE_S = 1.0
+"""Each part rests for this long between its rounds."""
 _PATIENCE_S = 2.0
 """How long a round waits for its devices. A silent one takes far longer, and must not keep others at old set points."""
 _REPORT_S = 5.0
@@ -83,22 +84,14 @@ class Gateway:
     """The gateway of one organization in one region. `folder` contains the configuration file."""
 
     def __init__(
-        self,
-        settings: GatewaySettings,
-        folder: Path,
-        state: Path,
-        log: Log,
-        *,
-        has_new_keys: bool = False,
-        pause_s: float = _PAUSE_S,
+        self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
     ) -> None:
         """If `has_new_keys` is set, create a new key for every meter whose readings the gateway signs.
 
-        Each part rests for `pause_s` between its rounds. Raises ConfigurationError, StoreError.
+        Raises ConfigurationError, StoreError.
         """
         self._log = log
         self._alerts = Alerts(log)
-        self._pause_s = pause_s
         self._state = state
         self._has_new_keys = has_new_keys
         home = folder / settings.home
@@ -216,7 +209,7 @@ class Gateway:
     async def _end_when_replaced(self, home: Path) -> None:
         """Raise ConfigurationError once a mirror has replaced the node. The stored instructions are then void."""
         while True:
-            await asyncio.sleep(self._pause_s)
+            await asyncio.sleep(_PAUSE_S)
             if not self._ledger.is_connected:
                 check_not_replaced(home)
 
@@ -238,10 +231,10 @@ class Gateway:
                     self._log.warning("trying again", part=part.__name__.strip("_"), reason=str(error))
                 problem = str(error)
             # All gateways act on the same ticks, so both ends of a tie-line are read together.
-            await asyncio.sleep(self._pause_s - time.time() % self._pause_s)
+            await asyncio.sleep(_PAUSE_S - time.time() % _PAUSE_S)
 
     async def _publish_alerts(self, log: Log) -> None:
-        self._alerts.publish(self._state, self._pause_s, self._dispatching.running)
+        self._alerts.publish(self._state, _PAUSE_S, self._dispatching.running)
         if self._ledger.is_connected:
             await self._report_alerts()
         else:

@@ -6,13 +6,10 @@ import base64
 import hmac
 import json
 import logging
-import os
-import socket
 import time
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
-from socketserver import ThreadingTCPServer
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
@@ -31,15 +28,11 @@ from gridaccord_base.json_text import json_text
 _SCOPE = "read_targets read_ven_objects write_reports write_vens"
 
 
-class Server(HttpServer, ThreadingTCPServer):
+class Server(HttpServer):
     """The OpenADR server. `tls` is the folder with a node's certificate, or None for plain HTTP.
 
-    `public_url` is the address at which clients reach a proxy in front of it. `serve_forever` uses nothing of
-    `ThreadingTCPServer`, which lets a program answer one request at a time with `handle_request`.
+    `public_url` is the address at which clients reach a proxy in front of it.
     """
-
-    allow_reuse_address = daemon_threads = True
-    server_address: tuple[str, int]
 
     def __init__(
         self,
@@ -50,26 +43,12 @@ class Server(HttpServer, ThreadingTCPServer):
         tokens: Tokens | None = None,
         public_url: str = "",
     ) -> None:
-        self._context = None if tls is None else renewing_context(tls / "node.pem", tls / "node.key")
-        super().__init__(address, request_response(self._reply), self._context)
-        self.vtn, self.clients, self.tokens, self.tls = vtn, clients, tokens or Tokens(), tls
+        context = None if tls is None else renewing_context(tls / "node.pem", tls / "node.key")
+        super().__init__(address, request_response(self._reply), context)
+        self.vtn = vtn
+        self.clients = clients
+        self.tokens = tokens or Tokens()
         self._public_url, self._prefix = public_url.rstrip("/"), _parts(urlsplit(public_url).path.encode())
-
-    def get_request(self) -> tuple[Any, Any]:
-        """Accept one connection, for a program that answers by itself. `serve_forever` does not call this."""
-        connection, address = self.socket.accept()
-        if self._context is not None:
-            connection = self._context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
-        return connection, address
-
-    def finish_request(self, request: Any, client_address: Any) -> None:
-        """Reply to the first request on a connection from `get_request`."""
-        # The TLS handshake has not begun, and asyncio makes its own.
-        self.serve_connection(socket.socket(fileno=os.dup(request.fileno())))
-
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """Log the unexpected error that a request has raised."""
-        logging.getLogger(__name__).exception("a request from %s failed", client_address)
 
     async def _reply(self, http: HttpRequest) -> Response:
         try:
@@ -99,7 +78,7 @@ class Server(HttpServer, ThreadingTCPServer):
         except Problem:
             raise
         except Exception:
-            self.handle_error(request, http.client)
+            logging.getLogger(__name__).exception("a request from %s failed", http.client)
             raise Problem(500, "the server cannot read or write its files; its log has the reason") from None
 
     def _client(self, authorization: str) -> str:

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import ssl
-from contextlib import suppress
 from ipaddress import ip_address
 from threading import Lock
-from typing import Any, Self
+from typing import Self
 
 import uvicorn
 from starlette.types import ASGIApp
-from uvicorn.server import ServerState
 
 from gridaccord.operation.serving.limits import Limited, Limits, limited_protocol
 from gridaccord_base.errors import ConfigurationError
 
 _GRACE_S = 5
-_POLL_S = 0.01
+_BACKLOG = 128
 
 
 def listening_address(listen: str, *, tls: bool) -> tuple[str, int]:
@@ -43,8 +40,6 @@ class HttpServer:
     It logs through `logging`. Only a proxy on the same machine can set the `X-Forwarded` headers.
     """
 
-    request_queue_size = 128
-
     def __init__(
         self,
         address: tuple[str, int],
@@ -58,7 +53,7 @@ class HttpServer:
             Limited(application, limits),
             http=limited_protocol(limits),
             loop="asyncio",
-            backlog=self.request_queue_size,
+            backlog=_BACKLOG,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -72,27 +67,10 @@ class HttpServer:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.server_address: tuple[str, int] = self.socket.getsockname()[:2]
 
-    def serve_forever(self, poll_interval: float = 0.5) -> None:
-        """Reply until `shutdown`, SIGINT or SIGTERM, and finish the requests in progress. `poll_interval` is unused."""
+    def serve_forever(self) -> None:
+        """Reply until `shutdown`, SIGINT or SIGTERM, and finish the requests in progress."""
         with self._running:
             self._uvicorn.run([self.socket])
-
-    def serve_connection(self, connection: socket.socket) -> None:
-        """Reply to one request on a connection that the caller has accepted, and close the connection."""
-        config, state = self._uvicorn.config, ServerState()
-        state.default_headers = [(b"connection", b"close")]
-        if not config.loaded:
-            config.load()
-        protocol: Any = config.http_protocol_class
-
-        async def serve() -> None:
-            accept = asyncio.get_running_loop().connect_accepted_socket
-            await accept(lambda: protocol(config, state, {}), connection, ssl=config.ssl)
-            while state.connections:
-                await asyncio.sleep(_POLL_S)
-
-        with connection, suppress(ConnectionError, ssl.SSLError):
-            asyncio.run(serve())
 
     def shutdown(self) -> None:
         """End `serve_forever` from another thread, and wait for that."""

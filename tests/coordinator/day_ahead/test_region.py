@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
+from typing import Any
 
 import pytest
 
@@ -35,12 +36,14 @@ from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
-from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2, in_force
 from coordinator.market.offers import Step as OfferStep
 from coordinator.node.parties.entries import own_keys
+from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_any_content import Maker
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, books, offer, region, state
+from tests.coordinator.treasury.support import signal
 
 M = 10**6
 DAY, NEXT_DAY = Interval(3600, 7200), Interval(10_800, 7200)
@@ -59,7 +62,7 @@ ASSETS = Assets(2, 3600, (STEAM,))
 RUNNING = UnitPlan((True, True), (6 * M, 8 * M), (0, 0))
 
 
-def planning_region(version: int = NEWEST_VERSION, carrier: str = "electricity") -> IntervalChain:
+def planning_region(version: int = NEWEST_VERSION, carrier: str = "electricity", **keys: Any) -> IntervalChain:
     """Return a region with Alice's unit and battery, and a load each of Alice and Bob. Carol is its operator."""
     owners = {"battery": "alice", "load": "bob", "mill": "alice", "unit": "alice"}
     resources = [{"name": name, "bus": "1", "owner": owner, "kind": name} for name, owner in owners.items()]
@@ -71,7 +74,7 @@ def planning_region(version: int = NEWEST_VERSION, carrier: str = "electricity")
         sites = {"1": Site(carrier).encode().hex()}
         sections["origin"] = {"kinds": ["wind"], "reserve_ppm": 0, "loss_ppm": 0, "sites": sites}
         modules += (ORIGIN,)
-    return IntervalChain(modules=modules, name="A", sections=sections, version=version)
+    return IntervalChain(modules=modules, name="A", sections=sections, version=version, **keys)
 
 
 def register(chain: IntervalChain, assets: Assets = ASSETS, day: Interval = DAY, signer: str = "alice") -> str:
@@ -280,6 +283,21 @@ def test_a_unit_bears_the_margin_that_it_forgoes_from_version_4_on(version: int,
     schedule(chain, SECOND, 7 * M)
     bill(chain, FIRST, 6 * M)
     assert bill(chain, SECOND, 7 * M)["unit"] == uplift * M
+
+
+@pytest.mark.parametrize(("version", "uplift"), [(3, 730), (4, 720)])
+def test_a_day_that_began_before_a_lift_is_settled_by_its_own_rules(version: int, uplift: int) -> None:
+    chain = planning_region(version, epoch_length=5)
+    assert (register(chain), plan(chain)) == ("", "")
+    schedule(chain, FIRST, 6 * M)
+    for later in range(version + 1, NEWEST_VERSION + 1):
+        assert signal(chain, "version", pb.Version(version=later).SerializeToString()) == ""
+        while not in_force(chain.state.view, later):
+            chain.block()
+    schedule(chain, SECOND, 7 * M)
+    bill(chain, FIRST, 6 * M)
+    assert bill(chain, SECOND, 7 * M)["unit"] == uplift * M
+    check_books(chain.state.view, chain.machine.modules)
 
 
 def test_consumers_cover_the_loss_of_a_unit_once() -> None:

@@ -52,7 +52,7 @@ def write_clients(path: Path, text: str = CLIENTS, mode: int = 0o600) -> Path:
 def serving(home: Path, key_file: Path, *, tls: bool = False, public_url: str = "") -> Iterator[tuple[str, int]]:
     """Run a server in a thread."""
     with opened_server(home, "127.0.0.1:0", key_file, 24, tls=tls, public_url=public_url) as server:
-        thread = Thread(target=server.serve_forever, args=(0.01,))
+        thread = Thread(target=server.serve_forever)
         thread.start()
         try:
             yield "127.0.0.1", server.server_address[1]
@@ -433,15 +433,3 @@ def test_behind_a_proxy_the_token_address_has_tls(home, tmp_path):
     for url in ("http://vtn.example", "vtn.example", "https://", "https://vtn.example/?a=1"):
         with pytest.raises(ConfigurationError, match="needs HTTPS"), serving(home, clients, public_url=url):
             pass
-
-
-def test_a_program_answers_one_request_at_a_time(home, tmp_path):
-    with opened_server(home, "127.0.0.1:0", write_clients(tmp_path / "clients.yaml"), 24, tls=False) as server:
-        server.timeout = 0
-        server.handle_request()
-        server.timeout = 30
-        thread = Thread(target=lambda: [server.handle_request() for _ in range(2)])
-        thread.start()
-        assert call(server.server_address, "GET", "/programs", token=token_of(server.server_address))[0] == 200
-        thread.join(10)
-        assert not thread.is_alive()

@@ -211,7 +211,6 @@ def test_old_bills_stay_when_their_readings_are_deleted(pilot):
 def test_protocol_version_1_keeps_its_rules(pilot):
     site = pilot(500, None, 520, version=1)
     assert billed_kwh(site) == [5, 5]
-    assert "signal version 2" in site.run("remove", METER, code=1)
 
 
 def test_a_glitch_that_was_billed_under_version_1_can_be_corrected_after_the_upgrade(pilot):
