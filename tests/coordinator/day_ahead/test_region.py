@@ -297,7 +297,7 @@ def test_a_day_that_began_before_a_lift_is_settled_by_its_own_rules(version: int
     schedule(chain, SECOND, 7 * M)
     bill(chain, FIRST, 6 * M)
     assert bill(chain, SECOND, 7 * M)["unit"] == uplift * M
-    check_books(chain.state.view, chain.machine.modules)
+    check_books(chain.state.tree)
 
 
 def test_consumers_cover_the_loss_of_a_unit_once() -> None:

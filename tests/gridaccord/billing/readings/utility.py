@@ -10,6 +10,7 @@ import io
 import json
 import time
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from typer.testing import CliRunner
 
@@ -152,7 +153,9 @@ class Utility:
     def read(self, shown_wh):
         self._shown_wh = shown_wh
         asyncio.run(self._metering.read(Log(self.log)))
-        asyncio.run(self._metering.deliver(Log(self.log)))
+        # Under an old version, this stands in for the gateway of its release. Today's would wait for the lift.
+        with patch("gridaccord.operation.gateway.metering.check_trading"):
+            asyncio.run(self._metering.deliver(Log(self.log)))
 
     def interval(self, shown_wh=None, without_offer=(), has_schedule=True):
         """Let an interval pass, at whose end the meters show these registers."""
