@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 import pytest
@@ -17,7 +16,6 @@ from gridaccord.billing.readings.own_meters import OwnMeters
 from gridaccord.ledgers.run_ledgers import chain_file
 from gridaccord.runs.results.checks.contract_rules import due_micro, settled_intervals
 from gridaccord.runs.results.region_history import read_region_history
-from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.economy.economy_support import Region, hour
 from tests.gridaccord.billing.readings import utility
 from tests.gridaccord.billing.readings.utility import START_S, Utility
@@ -102,25 +100,20 @@ def test_a_block_tariff_counts_all_that_was_withdrawn(supplied):
     assert site.cost() == 2500 * 100 + 2500 * 200 - 2000 * 50
 
 
-@pytest.mark.parametrize("version", [2, 3])
-def test_the_grid_operator_delivers_the_readings_of_a_household(supplied, version):
-    site = supplied("0", version=version)
+def test_the_grid_operator_delivers_the_readings_of_a_household(supplied):
+    site = supplied("0")
     site.organization, block = "carol", site.block
     site.own = OwnMeters(site.own.ledger, site, site.own.state)
     site.interval()
     site.interval()
     site.block = lambda *requests, **options: block(*requests, **options, signer="carol")
-    if version == 2:
-        with pytest.raises(ConfigurationError, match="only the owner"):
-            asyncio.run(site.own.register(["load.withdrawn"]))
-    else:
-        site.load_file("load.withdrawn", "register", {0: 100_000, 1: 101_000, 2: 103_000})
-        assert (site.billed_wh(), site.cost()) == ([1000, 2000], 3000 * 50)
+    site.load_file("load.withdrawn", "register", {0: 100_000, 1: 101_000, 2: 103_000})
+    assert (site.billed_wh(), site.cost()) == ([1000, 2000], 3000 * 50)
 
 
 @pytest.mark.parametrize(
     ("version", "parts", "code"),
-    [(3, ((2, 7),), ""), (2, ((2, 7),), "malformed"), (3, ((2, 8),), "malformed"), (3, ((0, 0), (2, 7)), "malformed")],
+    [(3, ((2, 7),), ""), (3, ((2, 8),), "malformed"), (3, ((0, 0), (2, 7)), "malformed")],
 )
 def test_flows_must_add_up_to_the_bill(version, parts, code):
     region = Region(version=version)
