@@ -1,6 +1,6 @@
-"""A day with losses: its prices against a cone program, and its rounds and CPU time against averaged slopes.
+"""A day with losses: its prices against a cone program, and its rounds.
 
-    python -m benchmarks.losses [--security] [--hours 24] [--repeats 5]
+    python -m benchmarks.losses [--security] [--hours 24]
 
 The day is 27 January of RTS-GMLC, in its three areas. The reference holds only while no line has a negative price.
 """
@@ -8,7 +8,6 @@ The day is 27 January of RTS-GMLC, in its three areas. The reference holds only 
 from __future__ import annotations
 
 import statistics
-import time
 import warnings
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -24,15 +23,15 @@ from benchmarks.processes import ROOT
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.curved_losses import PER_MWH
-from coordinator.market.offers import MarketRules, StepTable
+from coordinator.market.offers import StepTable
 from protos.gridaccord.v1 import coupling_pb2 as pb
 
 _CASE = ROOT / "examples/rts_gmlc/2020-01-27"
 _Coupled = tuple[CouplingSession, Sequence[StepTable], Outcome]
 
 
-def simulated(study: ga.Study, *, is_curved: bool) -> tuple[float, list[_Coupled]]:
-    """Return the CPU seconds of a study, and its couplings."""
+def simulated(study: ga.Study) -> list[_Coupled]:
+    """Return the couplings of a study."""
     couplings: list[_Coupled] = []
     couple = CouplingSession.couple
 
@@ -40,10 +39,9 @@ def simulated(study: ga.Study, *, is_curved: bool) -> tuple[float, list[_Coupled
         couplings.append((session, steps, couple(session, interval, steps, **keys)))
         return couplings[-1][2]
 
-    started = time.process_time()
-    with patch.object(CouplingSession, "couple", recorded), patch.object(MarketRules, "curves_losses", is_curved):
+    with patch.object(CouplingSession, "couple", recorded):
         study.simulate()
-    return time.process_time() - started, couplings
+    return couplings
 
 
 def price_errors(couplings: Sequence[_Coupled]) -> list[float]:
@@ -60,26 +58,18 @@ def price_errors(couplings: Sequence[_Coupled]) -> list[float]:
 def main(
     security: Annotated[bool, typer.Option("--security", help="Survive the outage of each line.")] = False,
     hours: int = 24,
-    repeats: Annotated[int, typer.Option(min=1, help="The times are the least of so many.")] = 5,
 ) -> None:
-    """Simulate the day with both methods in turn."""
+    """Simulate the day."""
     warnings.simplefilter("ignore")
     keys: dict[str, Any] = {"security": "n-1"} if security else {}
-    runs = [
-        [simulated(ga.Study(_CASE, hours=hours, losses=True, **keys), is_curved=curved) for curved in (True, False)]
-        for _ in range(repeats)
-    ]
-    curved_s, averaged_s = np.min([[seconds for seconds, _ in pair] for pair in runs], axis=0)
-    curved, averaged = (couplings for _, couplings in runs[0])
-    rounds, earlier_rounds = (statistics.fmean(outcome.rounds for *_, outcome in day) for day in (curved, averaged))
-    errors = price_errors(curved)
-    of_prices = f"{max(errors):.4f} in {len(errors)} convex hours; averaged slopes: {max(price_errors(averaged)):.2f}"
-    of_time = f"{curved_s / averaged_s:.2f} times: {curved_s:.2f} s against {averaged_s:.2f} s"
+    couplings = simulated(ga.Study(_CASE, hours=hours, losses=True, **keys))
+    rounds = statistics.fmean(outcome.rounds for *_, outcome in couplings)
+    errors = price_errors(couplings)
+    of_prices = f"{max(errors):.4f} in {len(errors)} convex hours"
     conclude(
         [
             Criterion("LMPs are within 0.02 of the cone program's", max(errors) <= 0.02, of_prices),
-            Criterion("at most 3.5 rounds on average", rounds <= 3.5, f"{rounds:.2f} against {earlier_rounds:.2f}"),
-            Criterion("at most 1.2 times the CPU time", curved_s <= 1.2 * averaged_s, of_time),
+            Criterion("at most 3.5 rounds on average", rounds <= 3.5, f"{rounds:.2f}"),
         ]
     )
 

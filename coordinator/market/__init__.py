@@ -20,7 +20,7 @@ leftovers          the watts that rounding leaves over at a link with a minimum 
 flowgate_program   the clearing problem with constraints only for the line limits that matter
 quadratic_program  calls the solver Clarabel, and makes its answer exact
 row_costs          a flowgate program in which some rows have a quadratic cost
-earlier_prices     the price rules of protocol versions up to 6
+prices_before_v7   the price rules of protocol versions up to 6
 flowgate_prices    solves the flowgate program, and chooses its prices
 certificate        proves that a clearing is feasible and nearly optimal
 central            central clearing with full information, the reference for the coupling

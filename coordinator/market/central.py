@@ -19,7 +19,6 @@ import scipy.sparse as sp
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import balance_of, column_bounds_w
 from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
-from coordinator.market.earlier_prices import duals_alone
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.flowgate_prices import solve_flowgates
@@ -31,6 +30,7 @@ from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramA
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits, public_name
+from coordinator.market.prices_before_v7 import duals_alone_v6
 from coordinator.market.quadratic_program import LEAST_SIZE_W, exact_optimum, quadratic_optimum, with_deviations
 from coordinator.market.sites import (
     component_at_sites,
@@ -255,9 +255,15 @@ def _leftover_w(problem: Problem) -> FloatArray:
     return least_leftover_w(problem.rules, balance, base_w, *column_bounds_w(problem))
 
 
-def _angle_program(
+def angle_program(
     problem: Problem, limits: Sequence[Limits], elastic: bool, leftover_w: FloatArray | float = 0.0
 ) -> ProgramArrays:
+    """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
+
+    Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
+    overload, one per direction. Power is in `POWER_UNIT_W`. The rows of `limits` count as further branches. A row
+    with a withdrawal comes at the end, with three columns: its power, and its violation in each direction.
+    """
     network = problem.network
     steps = problem.steps
     buses = network.bus_count
@@ -382,7 +388,7 @@ class _AngleProgram:
         buses, rows = problem.network.bus_count, sum(len(one) for one in limits if one.withdrawal is None)
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
         self._leftover_w = leftover_w
-        self._arrays = _angle_program(problem, limits, elastic, leftover_w)
+        self._arrays = angle_program(problem, limits, elastic, leftover_w)
         self.program = LinearProgram(*self._arrays, algorithm=algorithm)
 
     def start_at(self, marginal_step: int) -> None:
@@ -454,7 +460,7 @@ class _AngleProgram:
             anchors=network.bus_count + self._problem.steps.anchors,
         )
         if not rules.has_grain:
-            return replace(optimum, duals=duals_alone(self.program, market, balance, self._arrays))
+            return replace(optimum, duals=duals_alone_v6(self.program, market, balance, self._arrays))
         return replace(optimum, duals=self.program.chosen_duals(market, POWER_UNIT_W, optimum=optimum))
 
     def largest_shadow_price(self, solution: Solution) -> float:
@@ -505,7 +511,7 @@ def _unbounded(limits: FloatArray) -> FloatArray:
     return np.where(np.abs(limits) * POWER_UNIT_W >= 0.5 * UNLIMITED_W, np.copysign(np.inf, limits), limits)
 
 
-def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolution:
+def solve_central_flowgates(problem: Problem) -> CentralSolution:
     """Solve the flowgate program of the whole network, adding the limits of overloaded lines until all limits hold.
 
     Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`. A network
@@ -538,19 +544,15 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             gate_min_w=network.flow_min_w[gates].astype(np.float64),
             gate_max_w=network.flow_max_w[gates].astype(np.float64),
             row_names=[str(c) for c in range(balance.components)]
-            + [
-                public_name(network, None, g) if problem.rules.has_grain else network.branch_ids[g]
-                for g in gates.tolist()
-            ],
+            + [public_name(network, None, g) for g in gates.tolist()],
             line_violation_micro_per_mwh=problem.rules.line_violation_micro_per_mwh,
             unpublished_more_w=nothing,
             unpublished_less_w=nothing,
-            magnification=problem.rules.magnification,
             firm_micro_per_mwh=problem.rules.firm_micro_per_mwh,
-            last_mw_rules=problem.rules.for_last_mw,
+            rules=problem.rules,
             anchors=steps.anchors,
         )
-        optimum = solve_flowgates(program, seed, likely)
+        optimum = solve_flowgates(program, likely)
         accepted, link = optimum.quantity_w[:step_count], optimum.quantity_w[step_count:]
         flows = _flows(problem, transfer, accepted, link)
         excess = np.maximum(flows - network.flow_max_w, network.flow_min_w - flows)

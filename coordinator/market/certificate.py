@@ -318,7 +318,7 @@ def _bus_residual(
     )
     scaled += magnitude.low > 0
     excess = scaled - (problem.rules.tolerance_w << _RESIDUAL_BITS)
-    if problem.rules.allows_leftovers and (excess > 0).any():
+    if (excess > 0).any():
         # The leftover of a link of several GW can exceed the tolerance. It stays at the link's end, which has no lines.
         by_links_w = injection_w - problem.injection_w(clearing.accepted_w, np.zeros_like(clearing.link_w))
         by_links_w[np.concatenate([network.from_bus, network.to_bus, ties.bus])] = 0
@@ -375,8 +375,7 @@ def _price_residual(problem: Problem, clearing: Clearing, ties: TieTerms) -> Wid
     allowed = multiply(strength, np.full(size, tolerance, dtype=np.int64))
     over = np.flatnonzero((residual.absolute() - allowed).high >= 0)
     # The error of a published row does not shrink with the susceptances. The gap counts the whole residual anyway.
-    of_rows = largest(clearing.price, clearing.shadow_price) >> _ROUNDED_ROWS_SHIFT
-    least_allowed = of_rows if problem.rules.allows_rounded_rows else 0
+    least_allowed = largest(clearing.price, clearing.shadow_price) >> _ROUNDED_ROWS_SHIFT
     over = over[[(residual.absolute().at(i) > max(allowed.at(i), least_allowed)) for i in over.tolist()]]
     if over.size:
         bus = int(over[0])
@@ -398,7 +397,7 @@ def _price_gap(problem: Problem, residual: WideArray) -> int:
     """
     network, size = problem.network, problem.network.bus_count
     plain = 2 * ANGLE_BOX_RAD * residual.absolute().total()
-    if not problem.rules.is_exact or gap_micro_per_h(plain) <= _SMALL_GAP_MICRO_PER_H:
+    if gap_micro_per_h(plain) <= _SMALL_GAP_MICRO_PER_H:
         return plain
     # A further node joins all buses, by the susceptance at which the flow's bound equals that of an angle.
     strength = np.append(np.abs(network.susceptance_w_per_rad), np.full(size, _FLOW_BOX_W // ANGLE_BOX_RAD))
@@ -456,7 +455,7 @@ def _line_terms(problem: Problem, clearing: Clearing, flow_w: IntArray) -> WideA
         raise CertificateError(
             "gap", label, f"shadow price {_money(mu[excessive[0]])} exceeds the line violation price"
         )
-    terms = complementarity(mu, flow_w, limit, clearing.flow_exact(network) if problem.rules.is_exact else None)
+    terms = complementarity(mu, flow_w, limit, clearing.flow_exact(network))
     if clearing.violation_w.any():
         terms = terms + multiply(np.full_like(mu, price), clearing.violation_w)
     return terms

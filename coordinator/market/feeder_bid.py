@@ -89,7 +89,7 @@ class FeederMarket:
         network = self.problem.network
         rules = self.problem.rules
         supply = self._solver.supply()
-        anchor = supply.anchor_micro_per_mwh if rules.prices_anchors else None
+        anchor = supply.anchor_micro_per_mwh
         steps = merged_steps(supply.steps, MOST_STEPS - (anchor is not None))
         if anchor is not None:
             insort(steps, Step(0, anchor), key=lambda step: step.price_micro_per_mwh)

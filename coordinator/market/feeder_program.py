@@ -125,7 +125,7 @@ class FeederProgram:
     ) -> CentralSolution:
         """Return the optimum at a price in fixed point, under these rows for losses and voltages."""
         problem = replace(self._trading(divide_half_even(price, 1 << PRICE_BITS)), losses=losses, given=others)
-        return self._solve_trading(problem, outages=outages, prices_last_mw=problem.rules.prices_last_mw)
+        return self._solve_trading(problem, outages=outages, prices_last_mw=True)
 
     def priced(self, point: Point, price: int) -> Clearing:
         """Return a point's dispatch with the shadow prices of the optimum at this price, for the point's own rows."""
@@ -135,7 +135,7 @@ class FeederProgram:
         clearing = self._priced_with(point, losses, price)
         rules = self.problem.rules
         # The slopes have the ratios of the point's LMPs, but the parent's price may give other ratios.
-        for _ in range(_MOST_REPRICINGS if rules.curves_losses else 0):
+        for _ in range(_MOST_REPRICINGS):
             if clearing.losses is None:
                 break
             stated = clearing.losses.beside(clearing.others)

@@ -222,7 +222,7 @@ class RadialFeeder:
                 lowest[bus] = max(lowest[bus], price << PRICE_BITS)
             if width_w - power_w > grain:
                 highest[bus] = min(highest[bus], price << PRICE_BITS)
-            if not width_w and self._rules.prices_anchors:
+            if not width_w:
                 anchors[bus].append(price << PRICE_BITS)
         has_full_line_below = [False] * len(prices)
         for bus, parent, *_ in reversed(self._links):

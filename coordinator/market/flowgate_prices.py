@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.market.earlier_prices import displaced_optimum
 from coordinator.market.flowgate_program import (
     BUS_ROW,
     LOSS_ROW,
@@ -20,6 +19,7 @@ from coordinator.market.flowgate_program import (
 )
 from coordinator.market.last_mw import FAR, Moves, Room, SolvedMarket, Supply, Unpublished, choose_prices, is_penalty
 from coordinator.market.leftovers import least_leftover_w
+from coordinator.market.prices_before_v7 import optimum_before_v7
 from coordinator.market.row_costs import CurvedProgram
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -35,7 +35,6 @@ class Dispatched(NamedTuple):
 
 def solve_flowgates(
     program: FlowgateProgram,
-    seed: bytes,
     likely: BoolArray | None = None,
     first: IntArray | None = None,
     finished: Callable[[Optimum], Dispatched] | None = None,
@@ -52,21 +51,19 @@ def solve_flowgates(
     leftover_w = np.zeros(program.component_count)
     if model.unable_to_balance(solved.imbalance_w).any():
         bounds_w = program.lower_w, program.upper_w
-        leftover_w = least_leftover_w(program.last_mw_rules, program.balance, program.base_w, *bounds_w)
+        leftover_w = least_leftover_w(program.rules, program.balance, program.base_w, *bounds_w)
     if leftover_w.any():
         program = replace(program, base_w=program.base_w - leftover_w)
         model, solved, toll = _solved(program, likely, first)
-    if not (program.last_mw_rules and program.last_mw_rules.has_grain):
-        return displaced_optimum(program, model, solved, seed)
+    if not program.rules.has_grain:
+        return optimum_before_v7(program, model, solved)
     ceiling = program.line_violation_micro_per_mwh
     plain = Optimum(
         quantity_w=solved.quantity_w,
-        witness_w=solved.quantity_w,
         energy_price=solved.energy_price,
         shadow_price=denoised(solved.shadow_price, ceiling),
         imbalance_w=solved.imbalance_w,
         violation_w=solved.violation_w,
-        balance_sign=np.zeros(program.component_count, dtype=np.int64),
         leftover_w=leftover_w,
     )
     dispatch = finished(plain) if finished else dispatched(program, plain.quantity_w, plain.imbalance_w)
@@ -82,7 +79,6 @@ def solve_flowgates(
     return replace(
         plain,
         quantity_w=dispatch.quantity_w,
-        witness_w=dispatch.quantity_w,
         energy_price=solved.energy_price,
         shadow_price=denoised(solved.shadow_price, ceiling) + toll,
         violation_w=plain.violation_w * is_penalty(solved.shadow_price, ceiling),
@@ -107,7 +103,6 @@ def dispatched(
     program: FlowgateProgram, quantity_w: FloatArray, imbalance_w: FloatArray, flow_w: FloatArray | None = None
 ) -> Dispatched:
     """Describe a solution for the price rule. By default, its flows are computed in floats."""
-    assert program.last_mw_rules, "only these rules have a grain"
     balance = program.balance
     if flow_w is None:
         flow_w = program.gate_base_w + program.factors @ quantity_w
@@ -118,7 +113,7 @@ def dispatched(
         np.hstack([of_balances_w, np.array([program.gate_min_w, program.gate_max_w]) - flow_w]),
     )
     names = program.row_names
-    is_offer = program.last_mw_rules.are_offers(program.price_micro_per_mwh)
+    is_offer = program.rules.are_offers(program.price_micro_per_mwh)
     if any(name.startswith(LOSS_ROW) for name in names):
         # The columns for losses look like partly accepted steps at the price 0.
         is_offer &= balance.joins | (program.price_micro_per_mwh != 0) | ~np.rint(room_w.columns).all(axis=0)
@@ -130,8 +125,8 @@ def dispatched(
         supply=Supply(balance.row, balance.column, balance.coefficient),
         is_offer=is_offer,
         accepted_w=np.where(balance.joins, quantity_w, quantity_w - program.lower_w),
-        most_grain_w=program.last_mw_rules.most_grain_w,
-        at_cap=program.last_mw_rules.at_cap(program.price_micro_per_mwh),
+        most_grain_w=program.rules.most_grain_w,
+        at_cap=program.rules.at_cap(program.price_micro_per_mwh),
         anchors=program.anchors,
         unpublished=Unpublished(
             program.unpublished_supply_w, program.unpublished_less_w > 0, program.unpublished_more_w > 0

@@ -34,7 +34,7 @@ from coordinator.market.errors import InfeasibleError
 from coordinator.market.last_mw import FAR, NO_ANCHORS, Room
 from coordinator.market.limits import worst_rows
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 _LOG = logging.getLogger(__name__)
@@ -151,17 +151,18 @@ class FlowgateProgram:
     line_violation_micro_per_mwh: int
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
-    magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
     """As in `MarketRules`. By default, it is the line violation price."""
-    last_mw_rules: MarketRules | None = None
-    """The rules of a market that prices the last MW. Without them, a seed draws the prices."""
+    rules: MarketRules = field(default_factory=MarketRules)
+    """They decide how prices are chosen. The penalties are those above."""
     unpublished_supply_w: IntArray | int = 0
     """What the accepted offers that stay unpublished supply to each component."""
     anchors: IntArray = field(default_factory=NO_ANCHORS.copy)
     """The columns of steps without width."""
     costs: RowCosts = NO_COSTS
     """The flowgates that have a cost instead of limits. With these, the program is quadratic (see `row_costs`)."""
+    seed: bytes = b""
+    """Only rules that draw their prices use this."""
 
     @property
     def component_count(self) -> int:
@@ -174,17 +175,14 @@ class Optimum:
     """The optimal quantities (W), the prices (micro-units per MWh), and the signed violations of elastic rows (W).
 
     `energy_price` is per component. `shadow_price` is per gate, positive at the lower limit and negative at the upper
-    one. Both prices follow the price rule, and `moves` prove that. Before protocol version 7, `witness_w` and
-    `balance_sign` do.
+    one. Both prices follow the price rule, and `moves` prove that.
     """
 
     quantity_w: FloatArray
-    witness_w: FloatArray
     energy_price: FloatArray
     shadow_price: FloatArray
     imbalance_w: FloatArray
     violation_w: FloatArray
-    balance_sign: IntArray
     moves: tuple[FloatArray, ...] = ()
     leftover_w: FloatArray | float = 0.0
     """The surplus that each component keeps without a price (see `leftovers`)."""
@@ -217,8 +215,7 @@ class LazyProgram:
         self.balance_easing_w: FloatArray = np.zeros(components)
         firm_price = (program.firm_micro_per_mwh or program.line_violation_micro_per_mwh) / MICRO
         self._is_callable = np.concatenate([program.unpublished_more_w, program.unpublished_less_w]) > 0
-        has_grain = program.last_mw_rules is not None and program.last_mw_rules.has_grain
-        self._is_capped = np.tile(program.balance.rounding_w > 0, 2) & ~self._is_callable & has_grain
+        self._is_capped = np.tile(program.balance.rounding_w > 0, 2) & ~self._is_callable & program.rules.has_grain
         penalty = firm_price * imbalance_price_factor(program.balance) * np.where(self._is_capped, _CAP_FACTOR, 1)
         lower, upper = self._balance_bounds(np.zeros(components + gates))
         self._model = LinearProgram(

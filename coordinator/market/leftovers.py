@@ -22,9 +22,9 @@ LEFTOVER_BITS = RATIO_BITS - 2
 """An efficiency is off by up to 2**-25. A leftover of flow / 2**22 makes up for that at any efficiency from 1/8 on."""
 
 
-def most_leftover_w(rules: MarketRules | None, balance: ComponentBalance, lower_w: _Watts, upper_w: _Watts) -> IntArray:
+def most_leftover_w(rules: MarketRules, balance: ComponentBalance, lower_w: _Watts, upper_w: _Watts) -> IntArray:
     """Return the largest leftover of each component, given the bounds of all steps and links."""
-    if rules is None or not rules.allows_leftovers:
+    if not rules.allows_leftovers:
         return np.zeros(balance.components, dtype=np.int64)
     # Only the bounds of a link can exclude zero.
     least_flow_w = np.maximum(0, np.maximum(lower_w, -upper_w)).astype(np.int64)
@@ -33,7 +33,7 @@ def most_leftover_w(rules: MarketRules | None, balance: ComponentBalance, lower_
 
 
 def least_leftover_w(
-    rules: MarketRules | None, balance: ComponentBalance, base_w: _Watts, lower_w: _Watts, upper_w: _Watts
+    rules: MarketRules, balance: ComponentBalance, base_w: _Watts, lower_w: _Watts, upper_w: _Watts
 ) -> FloatArray:
     """Return the least surplus in each component that lets all balance. It is zero if no allowed leftovers do.
 

@@ -10,8 +10,8 @@ a slope acts like a shadow price on that line. This gives each LMP its loss comp
 A market refines the rows and clears again, until every zone produces its true losses. `curved_losses` does so by
 Newton's method. The certificate demands only `TOLERANCE_PER_MILLE`, so that a market can end when its rounds run out.
 
-Groups, and chains before protocol version 8, have no curvature, and use `following` instead. Their linear market can
-jump between extremes. If the flows swing back, the slopes therefore belong to their average. After a few passes only
+Groups have no curvature, and use `following` instead. Their linear market can jump between extremes.
+If the flows swing back, the slopes therefore belong to their average. After a few passes only
 the limit changes. Equally good dispatches could still alternate forever, so the tolerance finally grows with each pass.
 
 The equivalent of a grid, or of a transformer with three windings, can have negative resistances. Their losses count
@@ -154,12 +154,9 @@ class Losses(Limits):
         """
         # The certificate has slightly different flows, which must not push the losses out of their tolerance.
         rules = replace(rules, tolerance_w=rules.tolerance_w // 2)
-        zones = self.are_unsettled(flow_w, rules)
-        is_stale = None
-        if rules.renews_slopes:
-            is_stale = self._is_stale(flow_w, rules) & moves_slopes
-            zones = zones | (is_stale & is_priced)
-        return self.refined(flow_w, zones, moves_slopes=moves_slopes, is_stale=is_stale) if zones.any() else None
+        is_stale = self._is_stale(flow_w, rules) & moves_slopes
+        zones = self.are_unsettled(flow_w, rules) | (is_stale & is_priced)
+        return self._refined(flow_w, zones, is_stale, moves_slopes=moves_slopes) if zones.any() else None
 
     def are_unsettled(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
         """Return True for each zone that misses its losses, or still tries to buy those of its idle feeders."""
@@ -401,25 +398,19 @@ class Losses(Limits):
             width_w=np.where(restarts, 0, np.maximum(swing.width_w, moved_w * swings_back)),
         )
 
-    def refined(
-        self, flow_w: IntArray, zones: BoolArray, *, moves_slopes: bool = True, is_stale: BoolArray | None = None
-    ) -> Losses:
-        """Return the rows of the next pass, in which these zones follow the flows.
-
-        Without `is_stale`, the slopes average all passes, and never begin again.
-        """
+    def _refined(self, flow_w: IntArray, zones: BoolArray, is_stale: BoolArray, *, moves_slopes: bool) -> Losses:
+        """Return the rows of the next pass, in which these zones follow the flows."""
         passes = self.passes + zones
         is_lit = ~(self._lacks_supply(flow_w) & (passes >= _DARK_PASSES))
         end_w, sloped_w, placed_w, line_w = self._rounded_ends(flow_w, zones, is_lit, _FLOW_BITS)
         is_counted = zones & ((passes == 1) | moves_slopes)
-        swing = None if is_stale is None else self._next_swing(sloped_w, is_counted, is_stale)
-        count = passes if swing is None else swing.averaged
+        swing = self._next_swing(sloped_w, is_counted, is_stale)
+        count = swing.averaged
         moves = (is_counted & (count <= _AVERAGED_PASSES) & (passes <= _SLOPE_PASSES))[self.zone_of_end]
         average_w = self.around_w + (sloped_w - self.around_w) // np.maximum(count[self.zone_of_end], 1)
         around_w = np.where(moves, average_w, self.around_w)
         near_w = np.where(moves, placed_w, self.near_w)
-        if swing is not None:
-            swing = swing._replace(last_w=np.where(moves, sloped_w, self._last_w))
+        swing = swing._replace(last_w=np.where(moves, sloped_w, self._last_w))
         marginal_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
         exact_w = marginal_w - sums_by(self.zone_of_end, line_w, len(passes)) // 2
         limit_w = np.where(zones, exact_w, self.limit_w)

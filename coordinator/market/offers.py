@@ -32,7 +32,6 @@ POWER_LIMIT_W = 1 << 50
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
 USUAL_VIOLATION_PER_MWH = 100_000
 """The default price of an overload. It is also the highest penalty that a user may state."""
-MAGNIFICATION = 256
 LOAD = "load-"
 """The name of a load begins like this. Only loads take reactive power."""
 _ROUNDED_FLOW_W = 0.63
@@ -55,17 +54,8 @@ class MarketRules:
     * `tolerance_w` times the highest price in the clearing. If `firm_micro_per_mwh` is lower, it is used instead.
       Each balance after the first adds a grain.
 
-    `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
-    wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
-    `keeps_apart` is False without `Rule.FEEDER_CONTROLS`. A roof may then get the slope of the load at its bus.
-    `renews_slopes` is False without `Rule.RENEWED_LOSS_SLOPES`. Marginal losses may then belong to outdated flows.
-    `draws_prices` is True without `Rule.LAST_MW`. A hash then chooses among optimal prices.
-    `allows_rounded_rows` is False without `Rule.ROUNDED_ROWS`. Right prices may then be refused on weak lines.
-    `ignores_rounding` is False without `Rule.GRAIN`. A watt that comes from rounding may then set a price.
-    `has_anchors` is False without `Rule.ANCHORS`. Stores then set their prices with steps of a few watts.
-    `has_curved_losses` is False without `Rule.CURVED_LOSSES`. Passes then average their slopes, and miss the optimum.
-    `allows_leftovers` is False without `Rule.LEFTOVERS`. A link's minimum flow may then be refused for a few watts.
-    `renews_factors` is False without `Rule.RENEWED_FACTORS`. Two rows for losses that look alike then share factors.
+    The flags have today's values. The proof of an interval from before protocol version 9 changes them; see
+    `interval.chain.hub_rules`. A bidder or a suspended market without anchors turns `has_anchors` off.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -76,15 +66,17 @@ class MarketRules:
     gap_parts_per_million: int = 1
     gap_floor_micro_per_h: int = 10_000
     is_exact: bool = True
-    keeps_apart: bool = True
-    renews_slopes: bool = True
+    """Prices belong to the exact limits, and equal offers share. Before version 3, limits were up to 111 W wider."""
     draws_prices: bool = False
-    allows_rounded_rows: bool = True
+    """Before version 6, a hash chose among optimal prices."""
     ignores_rounding: bool = True
+    """A watt that comes from rounding sets no price. Before version 7, it could."""
     has_anchors: bool = True
+    """Steps without width choose among optimal prices. Before version 8, stores used steps of a few watts."""
     has_curved_losses: bool = True
+    """Regions state the curvature of their losses. Before version 8, passes only averaged their slopes."""
     allows_leftovers: bool = True
-    renews_factors: bool = True
+    """An island may miss its balance as in `leftovers`. Before version 9, it could not."""
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -156,7 +148,7 @@ class MarketRules:
 
     @property
     def has_grain(self) -> bool:
-        """True if a bound within one grain counts as reached (see `last_mw`)."""
+        """True if a bound within one grain counts as reached (see `last_mw`). If not, see `prices_before_v7`."""
         return self.prices_last_mw and self.ignores_rounding
 
     @property
@@ -166,13 +158,8 @@ class MarketRules:
 
     @property
     def curves_losses(self) -> bool:
-        """True if Newton's method finds the losses (see `curved_losses`). It needs the earlier rules."""
-        return self.has_grain and self.renews_slopes and self.has_curved_losses
-
-    @property
-    def averages_voltage_slopes(self) -> bool:
-        """True if late passes average a feeder's slopes. It came with curved losses, and needs the earlier rule."""
-        return self.keeps_apart and self.has_curved_losses
+        """True if Newton's method finds the losses (see `curved_losses`). It needs the grain."""
+        return self.has_grain and self.has_curved_losses
 
     @property
     def orders_sites_by_steps(self) -> bool:
@@ -183,16 +170,6 @@ class MarketRules:
     def most_grain_w(self) -> int:
         """The largest grain that these rules allow. A quarter of the tolerance stays for other rounding."""
         return self.tolerance_w * 3 // 4 if self.has_grain else 0
-
-    @property
-    def for_last_mw(self) -> MarketRules | None:
-        """These rules, or None if they draw their prices."""
-        return self if self.prices_last_mw else None
-
-    @property
-    def magnification(self) -> int:
-        """The price rule's displacements are in watts divided by this number (see `earlier_prices`)."""
-        return MAGNIFICATION if self.is_exact else 1
 
     def gap_tolerance_micro_per_h(
         self, objective_micro_per_h: int, highest_price_micro_per_mwh: int, balances: int = 1

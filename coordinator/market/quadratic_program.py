@@ -48,7 +48,7 @@ def quadratic_optimum(
     is a typical power. So a feeder is as accurate as a continent.
 
     If it `is_hasty`, the solver first tries without refining each step, which takes half the time. It must reach the
-    same tolerance. The last digits differ, so the hub and older chains do without.
+    same tolerance. The last digits differ, so the hub does without.
     """
     import clarabel  # It loads LAPACK, which only markets with losses need.
 

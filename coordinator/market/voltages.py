@@ -245,7 +245,7 @@ class Voltages(Limits):
 
     @classmethod
     def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
-        return partial(cls.following, keeps_apart=rules.keeps_apart, rules=rules)
+        return partial(cls.following, rules=rules)
 
     def __bool__(self) -> bool:
         """Even without rows, a clearing must state its voltages."""
@@ -328,22 +328,13 @@ class Voltages(Limits):
                 raise SolverError(f"{one.feeder.name} has no AC power flow ({error}); check its data") from None
         return tuple(found)
 
-    def following(
-        self, flow_w: FloatArray | IntArray, *, keeps_apart: bool = True, rules: MarketRules = _USUAL_RULES
-    ) -> Voltages | None:
+    def following(self, flow_w: FloatArray | IntArray, *, rules: MarketRules = _USUAL_RULES) -> Voltages | None:
         """Return the rows of the next pass, or None if the dispatch is final. Raises SolverError."""
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             power = self._with_set_points(tracker, one)
-            point = Point(tracker, power, one.net_w(flow_w), keeps_apart=keeps_apart)
-            following = next_rows(
-                point,
-                one.rows,
-                one.passes,
-                one.trend,
-                averages_slopes=rules.averages_voltage_slopes,
-                keeps_slopes=self.is_restarted,
-            )
+            point = Point(tracker, power, one.net_w(flow_w))
+            following = next_rows(point, one.rows, one.passes, one.trend, keeps_slopes=self.is_restarted)
             if following is None:
                 return self._without_costly_guess(one, point, flow_w, rules)
             rows, trend = following
@@ -388,9 +379,7 @@ class Voltages(Limits):
         violation_w: list[int] = []
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
-            point = Point(
-                tracker, self._with_set_points(tracker, one), one.net_w(flow_w), keeps_apart=rules.keeps_apart
-            )
+            point = Point(tracker, self._with_set_points(tracker, one), one.net_w(flow_w))
             kept = [(row, row_w) for row, row_w in zip(one.rows, of_rows, strict=False) if point.is_near(row)]
             added = nearby_rows(point, one.rows)
             violation_w.extend([row_w for _, row_w in kept] + [0] * len(added))

@@ -11,9 +11,9 @@ from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.price_rule import DisplacedProblem
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.round_problem import ExactProblem
 from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
 from coordinator.market.coupling.wire import HUB
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
@@ -122,7 +122,7 @@ class MessageByMessage:
         for region in self.regions:
             region.join(self.public)
         self.hub = Hub(self.public, market.rules)
-        self.displaced: DisplacedProblem | None = None
+        self.problem: ExactProblem | None = None
 
     def play(self, number: int = 0, rounds: int = 12) -> Agreement | None:
         """Run one interval and return the agreement, or None if these rounds are not enough."""
@@ -135,7 +135,7 @@ class MessageByMessage:
         self.hub.start(hour, commitments)
         for self._round in range(1, rounds + 1):
             result = self.send("CouplingResult", HUB, self.hub.clear(self._from_all("Submission", RegionAgent.submit)))
-            self.displaced = self.hub.displaced_problem()
+            self.problem = self.hub._problem.exact
             injections = self._from_all("BoundaryInjection", partial(RegionAgent.inject, message=result))
             state = self.send("BoundaryState", HUB, self.hub.boundary_state(injections))
             decision = self.hub.tally(self._from_all("Vote", partial(RegionAgent.vote, message=state)))

@@ -6,6 +6,7 @@ hub_state       tracks which step the current interval has reached on the hub
 exchange        rules for metered exchange over tie-lines
 hub_outages     the hub's records of tie-lines that are out of service
 hub_grids       the hub's records of regions whose grids have changed
+hub_rules       the hub's marks of the market rules under which an interval began
 hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub, after a netting was settled without that region
 hub_totals      compares the sums of a region's bills with the meters of its tie-lines

@@ -213,7 +213,7 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
 
 def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready]) -> None:
     running = Running(interval, 0, 0, Step.COMMIT, books.now, 0, books.departed(interval.start_s))
-    books.put_market_rules()
+    books.rules.put_marks()
     if books.has_new_terms(interval):
         books.end_session()
         books.delete_held_injections(books.held_injections())

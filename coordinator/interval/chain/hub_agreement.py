@@ -130,13 +130,19 @@ def end_interval(books: HubIntervals, running: Running, *, coupled: bool, releas
     ended = books.end_interval(running, coupled)
     if not coupled:
         hub_exchange.release_collateral(books, running.interval)
-        # The held exchanges balance each other only if no region has lost its own.
         held = books.held_injections()
-        if len(held) < len(books.members(running.interval.start_s)) or not Rule.SUSPENSION.applies(books.context.view):
+        if not _can_hold(books, running.interval, len(held)):
             books.delete_held_injections(held)
     _age_session(books, coupled)
     hub_shipments.net(books, running.interval)
     books.context.emit(END_EVENT, ended.encode())
+
+
+def _can_hold(books: HubIntervals, interval: Interval, held_count: int) -> bool:
+    """Return whether the held exchanges outlast a failed coupling. They balance only if no region has lost its own."""
+    if not Rule.SUSPENSION.applies(books.context.view):
+        return False
+    return held_count >= len(books.members(interval.start_s))
 
 
 def _age_session(books: HubIntervals, coupled: bool) -> None:

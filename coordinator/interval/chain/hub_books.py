@@ -9,8 +9,6 @@ received/<region>    present if the region with this number has made its stateme
 ready/<region>       Ready: the region's COMMIT statement for an interval that has not begun
 transfers            Agreed: the final result of the coupling; kept only while the regions set their schedules
 ended                Ended: how the last interval ended
-exact                present since the first interval that began under protocol version 3
-apart, renewed       the same for versions 4 and 5
 session              Session: a series of intervals that share their flowgates; absent after a failed coupling
 sales/<interval>     Sales: what regions have sold each other a day ahead; kept until the interval has ended
 opening/<topic>      an announcement that activated flowgates in the current session
@@ -19,7 +17,7 @@ held/<region>        the INJECT message from the region's last coupled interval;
 
 The last two entries exist only if the fallback rule for excluded regions is `held`.
 
-`hub_outages`, `hub_grids`, `hub_exchange`, `hub_claims`, `suspension` and `tree.books` list further entries.
+`hub_rules`, `hub_outages`, `hub_grids`, `hub_exchange`, `hub_claims`, `suspension` and `tree.books` list more entries.
 """
 
 from __future__ import annotations
@@ -32,6 +30,7 @@ from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
 from coordinator.interval.chain.hub_grids import HubGrids
 from coordinator.interval.chain.hub_outages import HubOutages
+from coordinator.interval.chain.hub_rules import HubRules
 from coordinator.interval.chain.hub_state import Member, Running, Session, TreeRules
 from coordinator.interval.statements.changes import MarketTerms
 from coordinator.interval.statements.decisions import Agreed, Numbers
@@ -40,7 +39,6 @@ from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.coupling.wire import lasting_opening, topology_without
 from coordinator.market.offers import MarketRules
@@ -55,18 +53,6 @@ _RESTARTS_MAX = 2
 _INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
 _TERMS = b"terms/"
 _PENALTIES = b"penalties"
-_MARKET_RULES = {
-    Rule.EXACT_CLEARING: b"exact",
-    Rule.FEEDER_CONTROLS: b"apart",
-    Rule.RENEWED_LOSS_SLOPES: b"renewed",
-    Rule.LAST_MW: b"last_mw",
-    Rule.ROUNDED_ROWS: b"rounded_rows",
-    Rule.GRAIN: b"grain",
-    Rule.ANCHORS: b"anchors",
-    Rule.CURVED_LOSSES: b"curved_losses",
-    Rule.LEFTOVERS: b"leftovers",
-    Rule.RENEWED_FACTORS: b"renewed_factors",
-}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -88,9 +74,8 @@ class Parameters(Record):
     keeps importing or exporting as in its last coupled interval. If `holds` is false, an excluded region exchanges
     nothing. `collateral` is reserved for each region before the coupling, in micro-units.
 
-    Without `Rule.LAST_MW`, a seed chooses among optimal prices. Normally the seed is the digest of the block that
-    ends the COMMIT step. Nobody can predict this digest while making offers. Simulations set `price_seed` instead, so
-    that their results are repeatable.
+    Before protocol version 6, a seed chose among optimal prices: `price_seed`, or else the digest of the block that
+    ends the COMMIT step.
 
     `suspension_price` is in micro-units per MWh. With 0, each region derives it from its own prices.
 
@@ -220,25 +205,17 @@ class HubIntervals:
         return self.last is not None and self.terms(self.last.start_s) != self.terms(interval.start_s)
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
-        """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        applies = {
-            rule: self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
-            for rule, key in _MARKET_RULES.items()
-        }
-        rules = self.penalties.applied_to(rules)
-        return replace(
-            rules,
-            is_exact=applies[Rule.EXACT_CLEARING],
-            keeps_apart=applies[Rule.FEEDER_CONTROLS],
-            renews_slopes=applies[Rule.RENEWED_LOSS_SLOPES],
-            draws_prices=not applies[Rule.LAST_MW],
-            allows_rounded_rows=applies[Rule.ROUNDED_ROWS],
-            ignores_rounding=applies[Rule.GRAIN],
-            has_anchors=applies[Rule.ANCHORS],
-            has_curved_losses=applies[Rule.CURVED_LOSSES],
-            allows_leftovers=applies[Rule.LEFTOVERS],
-            renews_factors=applies[Rule.RENEWED_FACTORS],
-        )
+        """Return these rules with the penalties of genesis."""
+        return self.penalties.applied_to(rules)
+
+    def running_rules(self, rules: MarketRules) -> MarketRules:
+        """Return the `market_rules` by which the interval under way is proven. An interval keeps its rules."""
+        return self.rules.applied_to(self.market_rules(rules))
+
+    @property
+    def rules(self) -> HubRules:
+        """The marks of the rules under which the interval under way began."""
+        return HubRules(self.records)
 
     @property
     def penalties(self) -> Penalties:
@@ -402,12 +379,6 @@ class HubIntervals:
             self.records.delete(key)
         self.records.put(_RUNNING, running.encode())
 
-    def put_market_rules(self) -> None:
-        """Fix the rules of the interval that begins."""
-        for rule, key in _MARKET_RULES.items():
-            if rule.applies(self.context.view) and self.records.get(key) is None:
-                self.records.put(key, b"\x01")
-
     def put_parameters(self, parameters: Parameters) -> None:
         """Store the parameters."""
         self.records.put(_PARAMETERS, parameters.encode())
@@ -437,10 +408,8 @@ class HubIntervals:
             self.records.delete(key)
 
     def put_opening(self, topic: Topic, opening: bytes) -> None:
-        """Activate the flowgates that a decision announces."""
-        if self.records.get(_MARKET_RULES[Rule.CURVED_LOSSES]) is not None:
-            opening = lasting_opening(opening)
-        self.records.put(_opening_key(topic), opening)
+        """Activate the flowgates that a decision announces. Before version 8, the hub stored the whole announcement."""
+        self.records.put(_opening_key(topic), opening if self.rules.is_before_v8 else lasting_opening(opening))
 
     def end_interval(self, running: Running, coupled: bool) -> Ended:
         """Record that the current interval has ended, and delete the entries about its steps."""

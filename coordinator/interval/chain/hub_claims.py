@@ -50,12 +50,17 @@ def on_repayment(books: HubIntervals, topic: Topic, number: int, message: bytes)
     nonce = nonce_of(books, topic.interval, name)
     legs = (Leg(HUB, collateral_account(name), asset, -amount), Leg(name, NEUTRAL, asset, amount))
     try:
-        if amount < 0 and not Rule.REPAYMENT_WITHOUT_COLLATERAL.applies(books.context.view):
-            books.escrow.apply(reserve(books.escrow, nonce, name, asset, -amount))
+        _reserve_before_v4(books, nonce, name, amount)
         books.escrow.apply(open_netting(books.escrow, nonce, tuple(sorted(legs)), books.now.height))
     except InvalidSettlement as error:
         raise Rejected("no_collateral", str(error)) from None
     books.records.put(_key(number), topic.interval.encode())
+
+
+def _reserve_before_v4(books: HubIntervals, nonce: bytes, name: str, amount: int) -> None:
+    """Reserve collateral for a region's repayment, as for any other payment. Later versions need none."""
+    if amount < 0 and not Rule.REPAYMENT_WITHOUT_COLLATERAL.applies(books.context.view):
+        books.escrow.apply(reserve(books.escrow, nonce, name, books.parameters.asset, -amount))
 
 
 def nonce_of(books: HubIntervals, interval: Interval, name: str) -> bytes:

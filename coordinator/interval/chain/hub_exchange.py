@@ -286,11 +286,16 @@ def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
         )
     except InvalidSettlement:
         return
-    if Rule.EXCHANGE_REFUNDS.applies(books.context.view):
-        # The suspension's award covers the other regions.
-        for number in sorted({*exchange.pending} & {*exchange.scheduled}):
-            exchanges.put_unaccepted(exchange.interval, number, exchange.amounts[number])
+    _note_unaccepted(exchanges, exchange)
     exchanges.delete(exchange.interval)
+
+
+def _note_unaccepted(exchanges: Exchanges, exchange: Exchange) -> None:
+    """Keep the amounts that coupled regions have not accepted. The suspension's award covers the other regions."""
+    if not Rule.EXCHANGE_REFUNDS.applies(exchanges.books.context.view):
+        return
+    for number in sorted({*exchange.pending} & {*exchange.scheduled}):
+        exchanges.put_unaccepted(exchange.interval, number, exchange.amounts[number])
 
 
 def _is_overdrawn(books: HubIntervals, region: str) -> bool:

@@ -17,6 +17,7 @@ resumption      what a restored region must change to agree with the hub again
 region_party    a region's messages and schedule
 sold_flows      the flows of the day-ahead market at the prices of real time
 hub_party       a hub validator's proposals, and its checks of other proposals
+rounds_before_v9  finds an interval that was in flight when its chains were lifted
 hub_duty        finds the statements that a hub validator must sign next
 rounding        compares messages, allowing for rounding differences between machines
 patience        decides when a region stops waiting for the hub

@@ -106,7 +106,7 @@ def with_feeders(grid: RegionGrid, feeders: tuple[Feeder, ...]) -> RegionGrid:
 
 
 def with_dc_losses(grid: RegionGrid) -> RegionGrid:
-    """Return the grid of a chain without `Rule.FEEDER_LOSSES`."""
+    """Return the grid as regions cleared it before protocol version 6, without the AC losses of feeders."""
     return with_feeders(grid, tuple(replace(feeder, has_ac_losses=False) for feeder in grid.network.feeders))
 
 

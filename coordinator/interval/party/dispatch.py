@@ -134,7 +134,6 @@ def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
         feeders.append(
             FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows), *one.settings)
         )
-    # Before `Rule.TAPS_STAY`, no tap changer has an initial position.
     taps = (
         (tap.branch, tap.start + notches * tap.notch)
         for placed in voltages.feeders

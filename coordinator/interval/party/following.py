@@ -11,7 +11,7 @@ from coordinator.interval.statements.topics import Interval, Step, Topic
 
 
 class Beacon:
-    """The random seed for choosing among equally good prices, on chains without `Rule.LAST_MW`.
+    """The random seed that chose among equally good prices before protocol version 6.
 
     It is `price_seed` from genesis, or else the digest of the hub block that closed the gate. Later rounds need the
     beacon too, but by then the transcript may have dropped that digest.

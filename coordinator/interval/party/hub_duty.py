@@ -12,6 +12,7 @@ from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import Beacon, follow_attempt, has_passed
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
+from coordinator.interval.party.rounds_before_v9 import hub_abandons
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.grids import Summaries
@@ -77,7 +78,7 @@ class HubDuty:
             self._attempt, self._judged = attempt, {}
             meters_ties = Exchanges(books).rules_in(running.interval) is not None
             self._use(books.summaries(running.interval.start_s), meters_ties=meters_ties)
-            rules = books.market_rules(self._first.rules)
+            rules = books.running_rules(self._first.rules)
             self._party.begin(attempt, books.ties_out(running.interval), rules, books.sales(running.interval))
         if running is not None and running.waiting_for is Step.DECISION:
             self._party.follow_collateral(spare_collateral(books, running))
@@ -130,8 +131,8 @@ class HubDuty:
         if beacon is None:
             self._party.abstain("the gate closed before this node began to follow the chain")
             return
-        can_suspend = Rule.SUSPENSION.applies(books.context.view)
-        closure = GateClosure(running.excluded, beacon, books.openings(topic), books.held_injections(), can_suspend)
+        is_before_v4 = not Rule.SUSPENSION.applies(books.context.view)
+        closure = GateClosure(running.excluded, beacon, books.openings(topic), books.held_injections(), is_before_v4)
         self._party.close_gate(topic, self._region_messages(books, topic), closure)
 
     def _region_messages(self, books: HubIntervals, topic: Topic) -> dict[int, bytes]:
@@ -140,9 +141,11 @@ class HubDuty:
 
     def topic(self, view: View) -> Topic | None:
         """Return the topic on which the hub's validators must make a statement now, or None."""
-        running = HubIntervals.of(view).running
-        is_due = running is not None and running.topic.step in HUB_STEPS and self._party.awaits == running.topic
-        return running.topic if running is not None and is_due else None
+        books = HubIntervals.of(view)
+        running = books.running
+        if running is None or running.topic.step not in HUB_STEPS or hub_abandons(books):
+            return None
+        return running.topic if self._party.awaits == running.topic else None
 
     def message(self, topic: Topic) -> bytes | None:
         """Return this validator's proposal, or None if it has none."""

@@ -74,16 +74,18 @@ class HubKnowledge:
 class GateClosure:
     """Data from the hub's chain at the end of the COMMIT step.
 
-    `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
-    active flowgates. `held` maps a region's number to its last agreed INJECT message. If the region is excluded, it
-    keeps importing or exporting the power stated in that message. `can_suspend` is true under `Rule.SUSPENSION`.
+    `openings` are the hub's announcements of the active flowgates. `held` maps a region's number to its last agreed
+    INJECT message. If the region is excluded, it keeps importing or exporting the power stated in that message.
+
+    Only the proofs of old intervals need the rest. Before version 6, `beacon` chose among equally good prices. A hub
+    that `is_before_v4` never suspended the market.
     """
 
     excluded: tuple[int, ...]
     beacon: bytes
     openings: tuple[bytes, ...] = ()
     held: Mapping[int, bytes] = field(default_factory=dict)
-    can_suspend: bool = False
+    is_before_v4: bool = False
 
 
 class HubParty:
@@ -97,7 +99,7 @@ class HubParty:
         self._ties_out: tuple[str, ...] = ()
         self._hub: Hub | None = None
         self._excluded: list[ExcludedRegion] = []
-        self._can_suspend = False
+        self._is_before_v4 = False
         self._silent = NOBODY_SILENT
         self._refunds_micro: dict[str, Sequence[int]] = {}
         self._spare_collateral: Mapping[int, int] = {}
@@ -159,7 +161,7 @@ class HubParty:
             return
         asset, held = self._known.asset, closure.held
         self._excluded = [stand_in(k, self._public, asset, held.get(k)) for k in closure.excluded]
-        self._can_suspend = closure.can_suspend
+        self._is_before_v4 = closure.is_before_v4
         if not self._is_complete(commitments):
             return
         interval = message_interval(topic.interval)
@@ -218,8 +220,10 @@ class HubParty:
     @property
     def _suspended_buses(self) -> list[int]:
         """The boundary buses of excluded regions from which a tie-line in service leads to a coupled region."""
+        if self._is_before_v4:
+            return []
         ties = self._public.interconnection
-        is_excluded = np.isin(ties.boundary_region, self._excluded_numbers if self._can_suspend else ())
+        is_excluded = np.isin(ties.boundary_region, self._excluded_numbers)
         ends = np.stack([ties.tie_from, ties.tie_to])
         return [*ends[is_excluded[ends] & ~is_excluded[ends[::-1]]].tolist()]
 
@@ -293,7 +297,7 @@ class HubParty:
 
     def _has_false_scarcity(self, hub: Hub) -> bool:
         """Return whether the agreed result may be short only because a region or some resources are silent."""
-        if not (self._can_suspend and self._public.interconnection.tie_ids):
+        if self._is_before_v4 or not self._public.interconnection.tie_ids:
             return False
         prices = hub.public_outcome().boundary_price[self._suspended_buses] >> PRICE_BITS
         unserved_w = hub.unserved_w()

@@ -31,6 +31,7 @@ from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.patience import Patience
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same
+from coordinator.interval.party.rounds_before_v9 import region_abandons
 from coordinator.interval.party.suspended_market import schedule_without_offers
 from coordinator.interval.party.suspension_terms import open_ties, suspension_prices
 from coordinator.interval.party.transcript import Transcript
@@ -216,6 +217,8 @@ class RegionDuty:
         self._attempt, self._ties_out = attempt, on_hub.ties_out(interval)
         if here.positions(interval):
             return  # The region already has its schedule, so no further statements about this interval are due.
+        if region_abandons(on_hub, here, interval):
+            return
         before = here.positions(replace(interval, start_s=interval.start_s - interval.duration_s))
         last_prices = {name: position.price for name, position in before.items()}
         silent = silent_power(here, interval) if on_hub.tree is None else NOBODY_SILENT
@@ -305,6 +308,7 @@ class RegionDuty:
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
             gives_up |= self._patience.has_lost_hub(on_hub, here, self._transcript.now.height, now_s)
             gives_up |= self._verdicts is not None and self._verdicts.refutes(gate)
+            gives_up |= region_abandons(on_hub, here, gate)
             is_alone = gives_up or sits_out(on_hub, here, gate) or self._number not in on_hub.members(gate.start_s)
             alone = self._schedule_alone(here, gate, on_hub) if is_alone or self._terms_fault else None
             if alone is not None:

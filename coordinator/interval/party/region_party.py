@@ -130,8 +130,8 @@ class RegionParty:
             self._offered = offered(offers, resources, known.grid.network, known.rules)
             self._unoffered = {name: resources[name] for name in unoffered}
             agent.expect_prices(known_prices(last_prices, resources, known.grid.network.site_ids))
+            agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
-                agent.use_rules(known.rules)
                 agent.expect_losses(last_losses)
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
@@ -155,7 +155,7 @@ class RegionParty:
         return self._agent
 
     def follow_rules(self, on_hub: HubIntervals) -> None:
-        """Vote, and clear alone, by the rules of the hub's interval."""
+        """Vote, and clear alone, with the hub's penalties."""
         if (rules := on_hub.market_rules(self._known.rules)) != self._known.rules:
             self._known = replace(self._known, rules=rules)
 
@@ -167,7 +167,6 @@ class RegionParty:
         if topic != self._awaits or self._agent is None:
             return
         try:
-            self._agent.use_rules(self._known.rules)
             self._agent.resume(openings)
             commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
             self._agent.close_gate(commitments)

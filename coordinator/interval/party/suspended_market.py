@@ -54,10 +54,7 @@ def suspended_dispatch(
 ) -> SuspendedDispatch:
     """Clear a region's offers with its tie-lines as the last resort. Raises the errors of `clear_alone`."""
     network = grid.network
-    # Both came with one protocol version. A stored schedule thus says by which rule its prices were chosen.
-    rules = replace(rules, ignores_rounding=terms.prices_all_carriers)
-    # In the same way, the stored offers say whether the region's chain had anchors.
-    rules = replace(rules, has_anchors=any(curve.anchor_micro_per_mwh is not None for curve in offers.values()))
+    rules = _rules_of(terms, offers, rules)
     tied = grid.boundary[[export.is_tied for export in terms.exports]]
     extended, outer_bus = with_feeder_ties(network, {network.bus_ids[bus] for bus in tied if terms.has_feeder_ties})
     curves = dict(offers)
@@ -89,6 +86,15 @@ def suspended_dispatch(
         is_suspended |= is_other & ~np.isin(network.components, extended.components[short])
     cleared = replace(cleared, clearing=without_feeder_ties(cleared.clearing, extended, network))
     return SuspendedDispatch(cleared, rows[: len(offers)], exports, is_suspended)
+
+
+def _rules_of(terms: Suspension, offers: Mapping[str, Curve], rules: MarketRules) -> MarketRules:
+    """Return the rules by which a suspended market chooses its prices. They follow from its stored terms and offers.
+
+    Only schedules from before protocol version 7 lack `prices_all_carriers`, and those also lack the grain.
+    """
+    has_anchors = any(curve.anchor_micro_per_mwh is not None for curve in offers.values())
+    return replace(rules, ignores_rounding=terms.prices_all_carriers, has_anchors=has_anchors)
 
 
 def _short_buses(cleared: ClearedAlone, silent: SilentPower) -> IntArray:
@@ -153,7 +159,7 @@ def suspended_schedule(
     clearing = replace(clearing, price=np.where(dispatch.is_suspended, bus_prices(network, terms), clearing.price))
     prices = {row.resource: row.price for row in priced(resources, network, clearing)}
     repriced = [replace(row, price=prices.get(row.resource, row.price)) for row in dispatch.rows]
-    rows = _compensated(repriced, offers, terms)
+    rows = _compensated(repriced, offers)
     losses = scheduled_losses(clearing, duration_s)
     if not dispatch.is_suspended[grid.boundary[[export.is_tied for export in dispatch.exports]]].all():
         terms = replace(terms, has_own_compensation=False)  # The imports of a short region have its price of scarcity.
@@ -167,7 +173,7 @@ def suspended_schedule(
     )
 
 
-def _compensated(rows: Sequence[Scheduled], offers: Mapping[str, Curve], terms: Suspension) -> tuple[Scheduled, ...]:
+def _compensated(rows: Sequence[Scheduled], offers: Mapping[str, Curve]) -> tuple[Scheduled, ...]:
     """Return the rows with prices at which nobody loses by following its schedule.
 
     Demand without a price limit pays for this. Its price rises by at most the largest compensation per MWh.
@@ -180,11 +186,10 @@ def _compensated(rows: Sequence[Scheduled], offers: Mapping[str, Curve], terms: 
     largest = max((loss // abs(row.power_w) for row, loss in zip(rows, losses, strict=True) if loss), default=0)
     markup = min(largest, sum(losses) // max(1, sum(firm_w)))
     charges = [markup * demand_w for demand_w in firm_w]
-    if terms.has_paying_bids:
-        bearable = [_bearable_charge(offers[row.resource], row, largest) for row in rows]
-        all_bearable = sum(bearable)
-        rest = min(sum(losses) - sum(charges), all_bearable)
-        charges = [charge + rest * most // max(1, all_bearable) for charge, most in zip(charges, bearable, strict=True)]
+    bearable = [_bearable_charge(offers[row.resource], row, largest) for row in rows]
+    all_bearable = sum(bearable)
+    rest = min(sum(losses) - sum(charges), all_bearable)
+    charges = [charge + rest * most // max(1, all_bearable) for charge, most in zip(charges, bearable, strict=True)]
     return tuple(
         replace(row, price=row.price + (loss - charge) // row.power_w) if row.power_w else row
         for row, loss, charge in zip(rows, losses, charges, strict=True)

@@ -43,7 +43,7 @@ class Limits(Record):
 class BranchModel(Record):
     """The ends and the electrical data of a branch, as in `DcNetwork`. The susceptance is the real one, not scaled.
 
-    A negative resistance needs `is_signed`. Validators skip a change without this mark, as earlier releases do.
+    A negative resistance needs `is_signed`. Validators skip a change without this mark.
     """
 
     ADDED = 1
@@ -60,8 +60,8 @@ class BranchModel(Record):
 class BranchChange(Record):
     """New data of a branch. None keeps a value. A new branch needs `model` and `limits`; a tie-line takes `limits`.
 
-    A branch in a feeder of `voltage` needs `in_feeder`. Validators skip a change without this mark, as earlier releases
-    do. Its `model` needs `admittances`, and a new one also `rating_va`. Both are as in `FeederBranch`.
+    A branch in a feeder of `voltage` needs `in_feeder`. Validators skip a change without this mark.
+    Its `model` needs `admittances`, and a new one also `rating_va`. Both are as in `FeederBranch`.
     """
 
     ADDED = 3

@@ -334,8 +334,10 @@ class Channel:
 
     def _note(self, is_sent: bool, first: int, shipments: Iterable[Shipment]) -> None:
         """Enter the payments among consecutive shipments into the journal."""
+        if not Rule.SUSPENSE_ACCOUNT.applies(self.records.view):
+            return
         for number, shipment in enumerate(shipments, first):
-            if shipment.cargo in (Cargo.MONEY, Cargo.SETTLED) and Rule.SUSPENSE_ACCOUNT.applies(self.records.view):
+            if shipment.cargo in (Cargo.MONEY, Cargo.SETTLED):
                 count = int.from_bytes(self.records.get(self.prefix + _PASSED) or b"")
                 payment = Passed(is_sent, number, shipment.on(shipment.route))
                 self.records.put(self.prefix + _JOURNAL + count.to_bytes(8), payment.encode())

@@ -22,7 +22,7 @@ interval_state   the state of a region while an interval is coupled
 region           a region's side: publishes offers and votes on each result
 published        the hub's record of the offers and factors that regions have published
 round_problem    the clearing problem of a round
-earlier_witness  the proof of prices in protocol versions up to 6
+proof_before_v7  the proof of prices in protocol versions up to 6
 price_rule       checks that the hub chose the right prices if several sets of prices are optimal
 rounding         rounds the solver's quantities to whole watts that balance
 announcement     the hub's result of a round

@@ -20,9 +20,8 @@ import numpy as np
 
 from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_per_mwh, largest
 from coordinator.market.coupling.announcement import Announcement, check_canonical
-from coordinator.market.coupling.earlier_witness import WITNESS_TOLERANCE_FINE
 from coordinator.market.coupling.price_rule import check_round_prices
-from coordinator.market.coupling.round_problem import DisplacedProblem, RoundProblem
+from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import PRICE_BITS, dot, exact_sum, multiply
@@ -41,40 +40,37 @@ def check_announcement(problem: RoundProblem, announced: Announcement, rules: Ma
     try:
         _check_quantities(problem, announced, rules)
         check_canonical(problem, announced)
-        tolerance_fine = WITNESS_TOLERANCE_FINE - VERIFIER_MARGIN_FINE
-        check_round_prices(problem.displaced, announced.message, tolerance_fine)
-        _check_row_costs(problem.displaced, announced)
-        _check_gap(problem.displaced, announced, rules)
+        check_round_prices(problem.exact, announced.message, VERIFIER_MARGIN_FINE)
+        _check_row_costs(problem.exact, announced)
+        _check_gap(problem.exact, announced, rules)
     except FixedPointRangeError as error:
         raise CertificateError("range", "the round's result", str(error)) from error
 
 
 def _check_quantities(problem: RoundProblem, announced: Announcement, rules: MarketRules) -> None:
-    displaced = problem.displaced
+    exact = problem.exact
     quantity = np.concatenate([announced.accepted_w, announced.link_w])
-    outside = np.flatnonzero((quantity < displaced.lower_w) | (quantity > displaced.upper_w))
+    outside = np.flatnonzero((quantity < exact.lower_w) | (quantity > exact.upper_w))
     if outside.size:
         first = int(outside[0])
         link = first - problem.step_count
         element = f"controllable link {link}" if link >= 0 else f"published step {first}"
-        limits = f"{displaced.lower_w[first]} W and {displaced.upper_w[first]} W"
+        limits = f"{exact.lower_w[first]} W and {exact.upper_w[first]} W"
         raise CertificateError("range", element, f"{quantity[first]} W is not between {limits}")
-    missed = displaced.base_w + displaced.balance.exact_sums(quantity) - announced.imbalance_w
-    leftover_w = most_leftover_w(rules, displaced.balance, displaced.lower_w, displaced.upper_w)
-    for row in np.flatnonzero(np.abs(missed) > displaced.balance.rounding_w + leftover_w)[:1]:
+    missed = exact.base_w + exact.balance.exact_sums(quantity) - announced.imbalance_w
+    leftover_w = most_leftover_w(rules, exact.balance, exact.lower_w, exact.upper_w)
+    for row in np.flatnonzero(np.abs(missed) > exact.balance.rounding_w + leftover_w)[:1]:
         reason = f"its imbalance is {announced.imbalance_w[row] + missed[row]} W, not {announced.imbalance_w[row]} W"
-        raise CertificateError("balance", displaced.row_names[row], reason)
-    _check_violations(displaced, announced, quantity, rules)
+        raise CertificateError("balance", exact.row_names[row], reason)
+    _check_violations(exact, announced, quantity, rules)
 
 
-def _check_violations(
-    displaced: DisplacedProblem, announced: Announcement, quantity: IntArray, rules: MarketRules
-) -> None:
+def _check_violations(exact: ExactProblem, announced: Announcement, quantity: IntArray, rules: MarketRules) -> None:
     """Check that each flowgate's announced overload matches its actual overload, within the tolerance."""
-    if not len(displaced.gate_min_w):
+    if not len(exact.gate_min_w):
         return
-    flow = _flow_fine(displaced, quantity)
-    low, high = displaced.gate_min_w << FINE_BITS, displaced.gate_max_w << FINE_BITS
+    flow = _flow_fine(exact, quantity)
+    low, high = exact.gate_min_w << FINE_BITS, exact.gate_max_w << FINE_BITS
     excess = np.maximum(0, np.maximum(flow - high, low - flow))
     miss = excess - (announced.violation_w << FINE_BITS)
     worst = int(np.abs(miss).argmax())
@@ -83,46 +79,46 @@ def _check_violations(
             f"its flow exceeds its limit by {excess[worst] >> FINE_BITS} W, "
             f"not by the announced {announced.violation_w[worst]} W"
         )
-        raise CertificateError("limit", f"flowgate {displaced.row_names[len(displaced.base_w) + worst]}", reason)
+        raise CertificateError("limit", f"flowgate {exact.row_names[len(exact.base_w) + worst]}", reason)
 
 
-def _flow_fine(displaced: DisplacedProblem, quantity: IntArray) -> IntArray:
-    return displaced.site_factors.exact_flows(quantity << FINE_BITS) + displaced.loading_fine
+def _flow_fine(exact: ExactProblem, quantity: IntArray) -> IntArray:
+    return exact.site_factors.exact_flows(quantity << FINE_BITS) + exact.loading_fine
 
 
-def _check_row_costs(displaced: DisplacedProblem, announced: Announcement) -> None:
+def _check_row_costs(exact: ExactProblem, announced: Announcement) -> None:
     """Check that each row with a cost has minus its marginal cost as its shadow price.
 
     The costs are convex. So a dispatch that is optimal at these fixed prices is the optimum of the quadratic program.
     """
-    costs = displaced.costs
+    costs = exact.costs
     shadow_price = announced.shadow_price[costs.gate]
     # Prices that only call for more offers need not count the rows.
     if not (shadow_price.any() or (announced.balanced and costs.gate.size)):
         return
-    flow_w = _flow_fine(displaced, np.append(announced.accepted_w, announced.link_w))[costs.gate] >> FINE_BITS
+    flow_w = _flow_fine(exact, np.append(announced.accepted_w, announced.link_w))[costs.gate] >> FINE_BITS
     errors = cost_errors(costs, flow_w, shadow_price, largest(announced.energy_price, announced.shadow_price))
-    names = displaced.row_names[len(displaced.base_w) :]
+    names = exact.row_names[len(exact.base_w) :]
     refuse_first("price", errors > 1, lambda row: names[costs.gate[row]], "its price is not its marginal cost")
 
 
-def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: MarketRules) -> None:
+def _check_gap(exact: ExactProblem, announced: Announcement, rules: MarketRules) -> None:
     """Check that the accepted quantities are optimal at the announced prices, within the gap tolerance."""
     quantity, steps = np.concatenate([announced.accepted_w, announced.link_w]), len(announced.accepted_w)
     energy, mu = announced.energy_price, announced.shadow_price
-    reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
-    reduced = reduced - displaced.site_factors.exact_prices(mu)
-    away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
+    reduced = (exact.price_micro_per_mwh << PRICE_BITS) - exact.balance.worth(energy)
+    reduced = reduced - exact.site_factors.exact_prices(mu)
+    away_w = quantity - np.where(reduced > 0, exact.lower_w, exact.upper_w)
     # Skip offer steps that are rightly accepted in full or rightly rejected, since they add nothing to the gap.
     # Otherwise an extreme price at a converter could make `multiply` overflow.
     terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
-    limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS
+    limit = np.where(mu > 0, exact.gate_min_w, exact.gate_max_w) << FINE_BITS
     has_limit = mu != 0
-    has_limit[displaced.costs.gate] = False
-    gates = dot(mu, np.where(has_limit, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS
-    gates += (displaced.line_violation_micro_per_mwh << PRICE_BITS) * exact_sum(announced.violation_w)
-    cost = dot(np.abs(displaced.price_micro_per_mwh), np.abs(quantity)) // MICRO
-    offered, widths = displaced.price_micro_per_mwh[:steps], displaced.upper_w[:steps]
+    has_limit[exact.costs.gate] = False
+    gates = dot(mu, np.where(has_limit, _flow_fine(exact, quantity) - limit, 0)) >> FINE_BITS
+    gates += (rules.line_violation_micro_per_mwh << PRICE_BITS) * exact_sum(announced.violation_w)
+    cost = dot(np.abs(exact.price_micro_per_mwh), np.abs(quantity)) // MICRO
+    offered, widths = exact.price_micro_per_mwh[:steps], exact.upper_w[:steps]
     dearest = highest_price_micro_per_mwh(offered, widths, announced.accepted_w, energy, mu)
     gap, allowed = gap_micro_per_h(terms.total() + gates), rules.gap_tolerance_micro_per_h(cost, dearest, len(energy))
     if gap > allowed:

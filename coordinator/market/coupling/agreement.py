@@ -171,7 +171,7 @@ class PublicCertificate:
             map(exact_sum, (outcome.tie_violation_w, outcome.outages.violation_w, outcome.sum_violation_w))
         )
         objective = Objective(exact + violation_w * rules.line_violation_micro_per_mwh)
-        check_price_rule(self.problem.displaced, self.announced.message)
+        check_price_rule(self.problem.exact, self.announced.message)
         bound = gap_micro_per_h(public_gap + sum(gaps))
         tolerance = rules.gap_tolerance_micro_per_h(
             objective.micro_per_h, self._dearest_micro_per_mwh(), self.public.component_count
@@ -190,16 +190,16 @@ class PublicCertificate:
         Offer steps that a region has not published are left out. The region has already checked these steps against its
         own prices (LMPs).
         """
-        steps, displaced, announced = self.problem.step_count, self.problem.displaced, self.announced
+        steps, exact, announced = self.problem.step_count, self.problem.exact, self.announced
         prices = announced.energy_price, announced.shadow_price, self.outcome.boundary_price
-        offered, widths = displaced.price_micro_per_mwh[:steps], displaced.upper_w[:steps]
+        offered, widths = exact.price_micro_per_mwh[:steps], exact.upper_w[:steps]
         return highest_price_micro_per_mwh(offered, widths, announced.accepted_w, *prices)
 
     def _link_gap(self) -> int:
         """Return how much more congestion rent the links would earn if each carried its best permitted flow."""
-        steps, displaced, outcome = self.problem.step_count, self.problem.displaced, self.outcome
+        steps, exact, outcome = self.problem.step_count, self.problem.exact, self.outcome
         value = np.zeros(len(outcome.link_w), dtype=np.int64)
         for end, price in zip(self.public.link_ends, outcome.link_end_price, strict=True):
             value[end.link] += end.sign * price
-        best = np.where(value > 0, displaced.upper_w[steps:], displaced.lower_w[steps:])
+        best = np.where(value > 0, exact.upper_w[steps:], exact.lower_w[steps:])
         return dot(value, best - outcome.link_w)

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
 from coordinator.market.certificate import largest
-from coordinator.market.coupling.earlier_witness import cost_preserved, magnified_witness_fine, witness_fine
 from coordinator.market.coupling.price_rule import rounded_dispatch
+from coordinator.market.coupling.proof_before_v7 import magnified_witness_fine, witness_fine
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.published import POWER_LIMIT_W
-from coordinator.market.coupling.round_problem import DisplacedProblem, RoundProblem, accepted_w
+from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem, accepted_w
 from coordinator.market.coupling.rounding import rounded_with_links
 from coordinator.market.coupling.wire import FINE_BITS, HUB, bitmap, expect, integers, scattered, to_fine
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
 from coordinator.market.flowgate_prices import Dispatched, solve_flowgates
 from coordinator.market.flowgate_program import Optimum
+from coordinator.market.prices_before_v7 import WitnessedOptimum
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
@@ -44,26 +45,30 @@ class Announcement:
         return not self.imbalance_w.any()
 
 
-def solve_round(
-    public: PublicNetwork, problem: RoundProblem, seed: bytes, likely: BoolArray, is_exact: bool
-) -> Optimum:
-    """Return the optimum in which equal steps share fairly. Today's rule rounds it before it chooses the prices."""
-
-    def shared(optimum: Optimum) -> Optimum:
-        return problem.shared(optimum, len(public.loss_zones)) if is_exact else optimum
+def solve_round(public: PublicNetwork, problem: RoundProblem, likely: BoolArray) -> Optimum:
+    """Return the optimum in whole watts, in which equal steps share fairly. It is rounded before it is priced."""
+    if not problem.program.rules.has_grain:
+        return _solve_round_before_v7(public, problem, likely)
 
     def finished(plain: Optimum) -> Dispatched:
-        whole_w = _in_whole_watts(public, problem, shared(plain))
-        return rounded_dispatch(problem.displaced, whole_w, np.rint(plain.imbalance_w).astype(np.int64))
+        whole_w = _in_whole_watts(public, problem, problem.shared(plain, len(public.loss_zones)))
+        return rounded_dispatch(problem.exact, whole_w, np.rint(plain.imbalance_w).astype(np.int64))
 
-    optimum = solve_flowgates(problem.program, seed, likely, finished=finished)
-    return optimum if problem.displaced.has_grain else shared(optimum)
+    return solve_flowgates(problem.program, likely, finished=finished)
+
+
+def _solve_round_before_v7(public: PublicNetwork, problem: RoundProblem, likely: BoolArray) -> Optimum:
+    """Return an optimum that is priced before it is rounded. An audit needs it to judge an exclusion."""
+    optimum = solve_flowgates(problem.program, likely)
+    if problem.program.rules.is_exact:
+        optimum = problem.shared(optimum, len(public.loss_zones))
+    return replace(optimum, quantity_w=_in_whole_watts(public, problem, optimum).astype(np.float64))
 
 
 def _in_whole_watts(public: PublicNetwork, problem: RoundProblem, optimum: Optimum) -> IntArray:
     """Return the rounded steps and links. Raises SolverError if they cannot be rounded."""
-    steps, displaced = problem.step_count, problem.displaced
-    lower, upper = displaced.lower_w, displaced.upper_w
+    steps, exact = problem.step_count, problem.exact
+    lower, upper = exact.lower_w, exact.upper_w
     imbalance = np.rint(optimum.imbalance_w + optimum.leftover_w).astype(np.int64)
     link_w = np.clip(np.rint(optimum.quantity_w[steps:]).astype(np.int64), lower[steps:], upper[steps:])
     links = link_w, lower[steps:], upper[steps:]
@@ -75,27 +80,23 @@ def _in_whole_watts(public: PublicNetwork, problem: RoundProblem, optimum: Optim
         upper[:steps],
         problem.component,
         links,
-        total_w=imbalance - displaced.base_w - displaced.balance.exact_sums(drawn_w),
-        slack_w=displaced.balance.rounding_w,
+        total_w=imbalance - exact.base_w - exact.balance.exact_sums(drawn_w),
+        slack_w=exact.balance.rounding_w,
     )
-    whole_w = np.append(accepted, link_w)
-    if at_converter.any() and not (imbalance.any() or displaced.has_grain):
-        return cost_preserved(problem, optimum, whole_w)
-    return whole_w
+    return np.append(accepted, link_w)
 
 
-def announce(
-    public: PublicNetwork, problem: RoundProblem, optimum: Optimum, interval: pb.Interval, round_number: int
-) -> pb.IntervalResult:
-    """Return the result in whole watts and fixed-point prices. Raises SolverError if it cannot be rounded."""
+def announce(problem: RoundProblem, optimum: Optimum, interval: pb.Interval, round_number: int) -> pb.IntervalResult:
+    """Return the message with the result of `solve_round`, in whole watts and fixed-point prices."""
     steps = problem.step_count
     imbalance = np.rint(optimum.imbalance_w).astype(np.int64)
-    if problem.displaced.has_grain:
-        whole_w = np.rint(optimum.quantity_w).astype(np.int64)
-        witness = whole_w << FINE_BITS
-    else:
-        whole_w = _in_whole_watts(public, problem, optimum)
-        witness = magnified_witness_fine(problem.displaced, optimum, whole_w)
+    whole_w = np.rint(optimum.quantity_w).astype(np.int64)
+    # The message keeps the fields of the proof before version 7. Today they state no move and no sign.
+    witness = whole_w << FINE_BITS
+    balance_sign = np.zeros_like(imbalance)
+    if isinstance(optimum, WitnessedOptimum):
+        witness = magnified_witness_fine(problem.exact, optimum, whole_w)
+        balance_sign = optimum.balance_sign
     accepted, link_w = np.split(whole_w, [steps])
     shadow = to_fixed_price(optimum.shadow_price)
     violation = np.rint(np.abs(optimum.violation_w)).astype(np.int64)
@@ -112,7 +113,7 @@ def announce(
         link_w=link_w.tolist(),
         link_witness_fine=witness[steps:].tolist(),
         imbalance_w=imbalance.tolist(),
-        balance_sign=optimum.balance_sign.tolist(),
+        balance_sign=balance_sign.tolist(),
         moves=[
             pb.Moves(column=np.flatnonzero(fine).tolist(), move_fine=fine[fine != 0].tolist())
             for fine in map(to_fine, optimum.moves)
@@ -122,9 +123,9 @@ def announce(
 
 def _acceptances(problem: RoundProblem, accepted: IntArray, witness: IntArray) -> list[pb.RegionAcceptance]:
     parts = []
-    for region in range(len(problem.displaced.region_sizes)):
+    for region in range(len(problem.exact.region_sizes)):
         columns = problem.steps_of(region)
-        taken, width = accepted[columns], problem.displaced.upper_w[columns]
+        taken, width = accepted[columns], problem.exact.upper_w[columns]
         full = taken == width
         partial = np.flatnonzero(~full & (taken > 0))
         moved = np.flatnonzero(witness[columns] != taken << 10)
@@ -145,19 +146,19 @@ def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Anno
 
     Raises ProtocolError if entries are missing, or if a price or a power is out of range.
     """
-    displaced = problem.displaced
-    gates, components = len(displaced.gate_min_w), len(displaced.base_w)
-    links = len(displaced.lower_w) - problem.step_count
+    exact = problem.exact
+    gates, components = len(exact.gate_min_w), len(exact.base_w)
+    links = len(exact.lower_w) - problem.step_count
     for size, wanted, what in (
         (len(message.energy_price), components, "energy prices for the components"),
         (len(message.imbalance_w), components, "imbalances for the components"),
         (len(message.balance_sign), components, "balance signs for the components"),
-        (len(message.acceptances), len(displaced.region_sizes), "acceptances for the regions"),
+        (len(message.acceptances), len(exact.region_sizes), "acceptances for the regions"),
         (len(message.link_w), links, "flows for the controllable links"),
         (len(message.link_witness_fine), links, "witnesses for the controllable links"),
     ):
         expect(size == wanted, HUB, f"the result has {size} {what} instead of {wanted}")
-    quantity = _quantity_w(displaced, message)
+    quantity = _quantity_w(exact, message)
     announcement = Announcement(
         message=message,
         energy_price=integers(message.energy_price),
@@ -174,7 +175,7 @@ def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Anno
     return announcement
 
 
-def _quantity_w(problem: DisplacedProblem, message: pb.IntervalResult) -> IntArray:
+def _quantity_w(problem: ExactProblem, message: pb.IntervalResult) -> IntArray:
     try:
         return accepted_w(problem, message)
     except ProtocolError:
@@ -192,7 +193,7 @@ def check_canonical(problem: RoundProblem, announced: Announcement) -> None:
     sparse = list(message.priced_flowgate) == np.flatnonzero(shadow).tolist()
     sparse = sparse and list(message.violated_flowgate) == np.flatnonzero(violation).tolist()
     expect(sparse, HUB, "the result lists shadow prices or violations that are zero; leave them out")
-    witness = witness_fine(problem.displaced, message)[: problem.step_count]
+    witness = witness_fine(problem.exact, message)[: problem.step_count]
     for region, part in enumerate(_acceptances(problem, announced.accepted_w, witness)):
         reason = f"the accepted steps of region {region} are not in canonical form; encode them as `announce` does"
         expect(part == message.acceptances[region], HUB, reason)

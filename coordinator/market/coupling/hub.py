@@ -32,7 +32,6 @@ from coordinator.market.coupling.agreement import (
 )
 from coordinator.market.coupling.announcement import Announcement, announce, read_announcement, solve_round
 from coordinator.market.coupling.boundary_state import BoundaryState, ComputedBoundary, computed_boundary
-from coordinator.market.coupling.price_rule import check_price_rule
 from coordinator.market.coupling.public import (
     SHARED,
     TIE,
@@ -42,7 +41,7 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
-from coordinator.market.coupling.round_problem import DisplacedProblem, PublishedMarket, RoundProblem
+from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import (
     FINE_BITS,
@@ -154,8 +153,8 @@ class Hub:
         """
         after = self.copy()
         problem = after._next_round(submissions)
-        optimum = solve_round(self._public, problem, self._seed, self._likely(), self._rules.is_exact)
-        result = announce(self._public, problem, optimum, self._interval, after._round)
+        optimum = solve_round(self._public, problem, self._likely())
+        result = announce(problem, optimum, self._interval, after._round)
         after._store_result(read_announcement(problem, result))
         vars(self).update(vars(after))
         return pb.CouplingResult(scope=self._scope, intervals=[result]).SerializeToString(deterministic=True)
@@ -185,14 +184,11 @@ class Hub:
             published=[self._with_losses(kept) for kept in self._published],
             factors=self._cache,
             silent=self._silent,
-            seed=self._seed,
-            line_violation_micro_per_mwh=self._rules.line_violation_micro_per_mwh,
             rows=self._rows,
-            magnification=self._rules.magnification,
-            firm_micro_per_mwh=self._rules.firm_micro_per_mwh,
-            last_mw_rules=self._rules.for_last_mw,
+            rules=self._rules,
+            seed=self._seed,
         )
-        self._problem = market.problem(by_site=True)
+        self._problem = market.problem()
         return self._problem
 
     def _with_losses(self, kept: Published) -> Published:
@@ -249,15 +245,13 @@ class Hub:
         self._boundary = announced
 
     def _computed(self, injections: Sequence[bytes]) -> ComputedBoundary:
-        announced, displaced, gates = self._announced, self._problem.displaced, len(self._rows.gates)
+        announced, exact, gates = self._announced, self._problem.exact, len(self._rows.gates)
         at_gates = replace(announced, shadow_price=self._rows.gate_price(announced.shadow_price))
         computed = computed_boundary(self._public, self.gates, at_gates, self._checked_injections(injections))
         if self._public.interconnection.tie_security is None:
             return computed
         quantity_fine = np.append(announced.accepted_w, announced.link_w) << FINE_BITS
-        flow_fine = (
-            displaced.site_factors.exact_flows(quantity_fine, of_gates_only=True) + displaced.loading_fine[:gates]
-        )
+        flow_fine = exact.site_factors.exact_flows(quantity_fine, of_gates_only=True) + exact.loading_fine[:gates]
         flow_w = (flow_fine + (1 << (FINE_BITS - 1))) >> FINE_BITS
         return replace(computed, state=replace(computed.state, gate_flow_w=flow_w))
 
@@ -286,7 +280,7 @@ class Hub:
         The scheduled net export is fixed injection + accepted offer steps + net inflow over controllable links.
         """
         public, columns = self._public, self._problem.steps_of(region)
-        balance = self._problem.displaced.balance
+        balance = self._problem.exact.balance
         accepted_w = np.zeros(balance.columns, dtype=np.int64)
         accepted_w[columns] = self._announced.accepted_w[columns]
         expected = self._published[region].base_w + balance.exact_sums(accepted_w)
@@ -311,7 +305,7 @@ class Hub:
             return np.zeros(0)
         block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
         rows = np.array([gates[i].row[block] for i in foreign])
-        factors = self._problem.displaced.site_factors
+        factors = self._problem.exact.site_factors
         accepted_w = np.zeros(len(factors.site))
         accepted_w[columns] = self._announced.accepted_w[columns]
         expected = from_fine(self._published[region].loading_fine[foreign]) + (factors @ accepted_w)[foreign]
@@ -404,9 +398,9 @@ class Hub:
     def unserved_w(self) -> tuple[int, int]:
         """Return the shed demand and the curtailed fixed injection among the published steps of the last result."""
         count = self._problem.step_count
-        price = self._problem.displaced.price_micro_per_mwh[:count]
+        price = self._problem.exact.price_micro_per_mwh[:count]
         accepted_w = self._announced.accepted_w
-        refused_w = self._problem.displaced.upper_w[:count] - accepted_w
+        refused_w = self._problem.exact.upper_w[:count] - accepted_w
         lost = self._rules.value_of_lost_load_micro_per_mwh
         return int(accepted_w[price == lost].sum()), int(refused_w[price == -lost].sum())
 
@@ -457,11 +451,3 @@ class Hub:
         has_offers = any(kept.count or kept.unpublished_more_w.any() for kept in self._published)
         # Regions publish every offer whose price equals its LMP.
         return has_offers and all(kept.prices.all() for kept in self._published)
-
-    def check_price_rule(self) -> None:
-        """Check the announced prices in integers, as anyone can. Raises CertificateError."""
-        check_price_rule(self._problem.displaced, self._announced.message)
-
-    def displaced_problem(self) -> DisplacedProblem:
-        """Return the public problem of the round in integers."""
-        return self._problem.with_whole_matrix().displaced

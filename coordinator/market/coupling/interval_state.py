@@ -39,7 +39,7 @@ class PublicationWindow:
     reveals_first: bool = False
     """Whether a region without earlier prices publishes every offer, instead of those near its own price.
 
-    Chains without `Rule.FIRST_WINDOW` do so. So do the rehearsals of a day, whose offers the plan reveals anyway.
+    Markets with few rounds do so. So do the rehearsals of a day, whose offers the plan reveals anyway.
     """
     last_round: int = MOST_PASSES
     """From this round on, a region no longer objects only to bring its losses nearer to the optimum."""

@@ -12,8 +12,12 @@ from dataclasses import replace
 import numpy as np
 
 from coordinator.market.certificate import price_tolerance
-from coordinator.market.coupling.earlier_witness import check_any_prices, check_final_prices, witness_fine
-from coordinator.market.coupling.round_problem import DisplacedProblem, accepted_w
+from coordinator.market.coupling.proof_before_v7 import (
+    check_final_prices_before_v7,
+    check_round_prices_before_v7,
+    witness_fine,
+)
+from coordinator.market.coupling.round_problem import ExactProblem, accepted_w
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, from_fine, integers, scattered, to_fine
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -29,26 +33,28 @@ _EARLIER_MOVES_BITS = 10
 """The prices come from the last solve. The moves of earlier solves fit them with so many bits less."""
 
 
-def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
+def check_price_rule(problem: ExactProblem, result: pb.IntervalResult) -> bool:
     """Raise CertificateError unless the prices of a balanced result follow the price rule.
 
     Return True if these prices are provably unique, and False if other prices might follow the rule too.
     """
-    return _check_moves(problem, result) if problem.has_grain else check_final_prices(problem, result)
+    if not problem.rules.has_grain:
+        return check_final_prices_before_v7(problem, result)
+    return _check_moves(problem, result)
 
 
-def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
+def check_round_prices(problem: ExactProblem, result: pb.IntervalResult, margin_fine: int) -> None:
     """Check the prices of any round. A component may be out of balance if its price is the penalty for that.
 
-    `tolerance_fine` applies only to the witness of earlier rules. Raises CertificateError.
+    The tolerance of a witness from before version 7 is smaller by `margin_fine`. Raises CertificateError.
     """
-    if problem.has_grain:
+    if problem.rules.has_grain:
         _check_moves(problem, result)
     else:
-        check_any_prices(problem, result, tolerance_fine)
+        check_round_prices_before_v7(problem, result, margin_fine)
 
 
-def rounded_dispatch(problem: DisplacedProblem, whole_w: IntArray, imbalance_w: IntArray) -> Dispatched:
+def rounded_dispatch(problem: ExactProblem, whole_w: IntArray, imbalance_w: IntArray) -> Dispatched:
     """Describe announced quantities for the price rule. All flows are summed in integers."""
     balance = problem.balance
     factors = problem.site_factors
@@ -71,7 +77,7 @@ def rounded_dispatch(problem: DisplacedProblem, whole_w: IntArray, imbalance_w: 
     return found._replace(market=market, measured=measured)
 
 
-def _check_moves(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
+def _check_moves(problem: ExactProblem, result: pb.IntervalResult) -> bool:
     """Check that the moves of each easing are optimal at the announced prices. Return whether no others would fit."""
     energy = integers(result.energy_price)
     shadow = scattered(len(problem.gate_min_w), result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
@@ -90,7 +96,7 @@ def _check_moves(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
     return bool(inside == len(energy) + np.count_nonzero(shadow))
 
 
-def _stated_easings(problem: DisplacedProblem, result: pb.IntervalResult) -> list[tuple[Room, Moves]]:
+def _stated_easings(problem: ExactProblem, result: pb.IntervalResult) -> list[tuple[Room, Moves]]:
     """Return the bounds of each easing of the rule, with the moves that the result states for it."""
     whole_w = accepted_w(problem, result)
     if any(result.balance_sign) or (witness_fine(problem, result) != whole_w << FINE_BITS).any():
@@ -113,13 +119,13 @@ def _stated_easings(problem: DisplacedProblem, result: pb.IntervalResult) -> lis
     return easings
 
 
-def _check_rows(problem: DisplacedProblem, left: FloatArray, price: IntArray, tolerance: int) -> None:
+def _check_rows(problem: ExactProblem, left: FloatArray, price: IntArray, tolerance: int) -> None:
     """Check that a row has a price only at a bound, and is beyond a bound only at its penalty.
 
     `left` is the room that the moves leave to both bounds. A price is positive at the lower bound.
     """
-    firm = problem.firm_micro_per_mwh or problem.line_violation_micro_per_mwh
-    penalty = np.full(len(price), problem.line_violation_micro_per_mwh << PRICE_BITS)
+    firm = problem.rules.firm_micro_per_mwh
+    penalty = np.full(len(price), problem.rules.line_violation_micro_per_mwh << PRICE_BITS)
     is_gate = np.arange(len(price)) >= len(problem.base_w)
     penalty[~is_gate] = round(firm * imbalance_price_factor(problem.balance)) << PRICE_BITS
     name = problem.row_names.__getitem__

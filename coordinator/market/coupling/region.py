@@ -46,7 +46,6 @@ from coordinator.market.coupling.rows.screening import Screen
 from coordinator.market.coupling.rows.stated_rows import StatedRows, states_rows
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import (
-    FINE_BITS,
     HUB,
     expect,
     from_bitmap,
@@ -67,7 +66,6 @@ from coordinator.market.fixed_point import (
     PRICE_BITS,
     PRICE_LIMIT,
     from_fixed,
-    scaled,
     to_fixed,
     to_fixed_price,
 )
@@ -152,7 +150,7 @@ class OfferingRegion:
         )
 
     def use_rules(self, rules: MarketRules) -> None:
-        """Vote by these rules from now on. A chain can change `is_exact` between intervals."""
+        """Vote by these rules from now on."""
         self._rules = rules
 
     def _number_components(self, component: IntArray, count: int) -> None:
@@ -266,8 +264,6 @@ class OfferingRegion:
 
     def _unpublished_supply_w(self, state: IntervalState) -> list[int]:
         """Return what accepted offers that stay private supply to each component. The price rule weighs by it."""
-        if not self._rules.has_grain:
-            return []
         steps = state.steps
         is_taken = self._inframarginal(state) & self._rules.are_offers(steps.price_micro_per_mwh)
         return [*map(int, self._balance(steps).exact_sums(steps.width_w * is_taken))]
@@ -275,11 +271,9 @@ class OfferingRegion:
     def _due(self, state: IntervalState) -> BoolArray:
         """Return True for the steps to publish: those in the window, and anchors and steps within the grain.
 
-        The last two move no flow beyond the grain, so no price would call for them. An earlier hub takes no anchors.
+        The last two move no flow beyond the grain, so no price would call for them.
         """
         steps = state.steps
-        if not self._rules.prices_anchors:
-            return np.asarray(state.inside & (steps.width_w > 0))
         return np.asarray(state.inside | ((steps.kind == StepKind.OFFER) & (steps.width_w <= self._rules.most_grain_w)))
 
     def _inframarginal(self, state: IntervalState) -> BoolArray:
@@ -291,11 +285,11 @@ class OfferingRegion:
         """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
 
         Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
-        With the fair rule, a step at the LMP is misplaced too, because it must share with the equal ones of others.
+        A step at the LMP is misplaced too, because it must share with the equal ones of others.
         """
         margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
-        tolerance = -MISPLACED_TOLERANCE_MICRO if self._rules.is_exact else MISPLACED_TOLERANCE_MICRO
-        wrong = np.where(self._inframarginal(state), margin > tolerance, margin < -tolerance)
+        tolerance = MISPLACED_TOLERANCE_MICRO
+        wrong = np.where(self._inframarginal(state), margin > -tolerance, margin < tolerance)
         return np.asarray(wrong & ~state.published & (state.steps.width_w > 0))
 
     def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
@@ -310,7 +304,7 @@ class OfferingRegion:
         state.widenings += 1
         if (state.steps.kind[misplaced] == StepKind.OFFER).any():
             price = np.clip(price, self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh)
-        reach = max(self._window.half_width_micro_per_mwh, self._rules.is_exact) * 2.0**state.widenings
+        reach = max(self._window.half_width_micro_per_mwh, 1) * 2.0**state.widenings
         state.low_price = np.minimum(state.low_price, price - reach)
         state.high_price = np.maximum(state.high_price, price + reach)
 
@@ -367,7 +361,7 @@ class RegionAgent(OfferingRegion):
             self._widen_for_carriers(self._current, self._last_price)
         last_losses, self._last_losses = self._last_losses, None
         # The losses of a feeder follow its voltages, so its earlier rows do not show its flows.
-        if last_losses is None or self._losses is None or not self._rules.curves_losses or self._stated.kinds:
+        if last_losses is None or self._losses is None or self._stated.kinds:
             return commitment
         message = pb.OfferCommitment.FromString(commitment)
         message.intervals[0].loss_rows.extend(self._losses.first_rows(last_losses, self._room_w(None)))
@@ -375,7 +369,7 @@ class RegionAgent(OfferingRegion):
 
     def close_gate(self, commitments: Mapping[int, bytes]) -> None:
         """Activate the rows for losses in the commitments of all regions that take part, as the hub does."""
-        if self._losses is None or not self._rules.curves_losses:
+        if self._losses is None:
             return
         parsed = [pb.IntervalCommitment() for _ in range(self._public.interconnection.region_count)]
         for region, data in commitments.items():
@@ -473,10 +467,9 @@ class RegionAgent(OfferingRegion):
             self._stated.adopt(opening.stated_rows, rows)
             if self._losses is not None:
                 self._losses.place(rows)
-        is_renewed = with_losses and self._rules.renews_factors
-        own_zones = self._losses.gates.tolist() if self._losses is not None and is_renewed else []
+        own_zones = self._losses.gates.tolist() if self._losses is not None and with_losses else []
         self._factors.use(rows, {row.zone for row in opening.loss_rows}.intersection(own_zones))
-        self._openings = (*self._openings, lasting_opening(message) if self._rules.curves_losses else message)
+        self._openings = (*self._openings, lasting_opening(message))
 
     def limits(self, *, of_losses: bool = False) -> RegionLimits:
         """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines.
@@ -530,18 +523,7 @@ class RegionAgent(OfferingRegion):
             factors.append(self._losses.add_columns(self._factors.values, per_component, loading_w))
         message = self._opened_steps(new, per_component, loading_w)
         message.factors.extend(factors)
-        message.base_rest_fine.extend(self._rest_fine(site_w[network.bus_count :]))
         return pb.Submission(scope=self._scope, intervals=[message]).SerializeToString(deterministic=True)
-
-    def _rest_fine(self, drawn_w: IntArray) -> list[int]:
-        """Return each component's rounding error (exact minus rounded injection) when converters draw `drawn_w`."""
-        if self._rules.has_grain or not drawn_w.size:
-            return []
-        ends, rest = self._region.network.conversions, np.zeros(self._public.component_count, dtype=np.int64)
-        power_w = drawn_w[ends.converter]
-        lost = scaled(power_w << FINE_BITS, ends.ratio) - (scaled(power_w, ends.ratio) << FINE_BITS)
-        np.add.at(rest, self._component[ends.bus], lost)
-        return rest.tolist() if rest.any() else []
 
     def inject(self, message: bytes) -> bytes:
         """Store the round's result and return the region's equivalent injections at its boundary buses."""
@@ -630,7 +612,7 @@ class RegionAgent(OfferingRegion):
         price = self._prices(result)
         misplaced = self._misplaced(state, price)
         if not misplaced.any():
-            misplaced = self._doubtful_converters(state, result) | self._doubtful_slivers(state, angles, boundary)
+            misplaced = self._doubtful_converters(state, result)
             state.include(misplaced)
         vote = pb.IntervalVote(
             interval=state.interval, accept=not misplaced.any(), misplaced_steps=int(misplaced.sum())
@@ -661,27 +643,7 @@ class RegionAgent(OfferingRegion):
         """
         is_scarce = not self._rules.are_offers(result.energy_price[self._component] >> PRICE_BITS).all()
         at_converter = (state.steps.bus >= self._region.network.bus_count) & (state.steps.width_w > 0)
-        return np.asarray(at_converter & ~state.published & (self._rules.has_grain and result.balanced and is_scarce))
-
-    def _doubtful_slivers(self, state: IntervalState, angles: FloatArray, boundary: BoundaryValues) -> BoolArray:
-        """Return the unpublished steps of a few watts, if an own line or a tie-line is overloaded within the grain.
-
-        Such an overload has no price, so it calls for no offer. But a store's sliver may cause it, and set the price.
-        Only a hub without `Rule.ANCHORS` lacks such steps.
-        """
-        grain_w = self._rules.most_grain_w
-        is_sliver = (state.steps.kind == StepKind.OFFER) & (state.steps.width_w <= grain_w) & ~state.published
-        is_sliver &= state.steps.width_w > 0
-        if not is_sliver.any():
-            return np.asarray(is_sliver)
-        network = self._region.network
-        ties = self._public.interconnection
-        flow_w = np.append(network.flow_w(angles), self._public.tie_flow_w(boundary.angle))
-        min_w = np.append(network.flow_min_w, ties.tie_flow_min_w)
-        max_w = np.append(network.flow_max_w, ties.tie_flow_max_w)
-        excess_w = np.maximum(flow_w - max_w, min_w - flow_w)
-        is_overloaded = ((excess_w > self._rules.overload_w(2)) & (excess_w <= grain_w)).any()
-        return np.asarray(is_sliver & is_overloaded)
+        return np.asarray(at_converter & ~state.published & (result.balanced and is_scarce))
 
     def _relieving_steps(self, state: IntervalState, angles: FloatArray, boundary: BoundaryValues) -> BoolArray:
         """Return the unpublished steps in each feeder that exceeds a row by more than its proof allows.
@@ -707,7 +669,7 @@ class RegionAgent(OfferingRegion):
             flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
             if screen is not None:
                 overload_w = self._rules.overload_w(2)
-                # The hub lacks more steps than it has. Chains without a first window vote as earlier releases do.
+                # The hub lacks more steps than it has.
                 lacks_offers = not self._window.reveals_first and vote.misplaced_steps > len(self._current.order)
                 more = screen.add_findings(
                     vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w, lacks_offers
@@ -728,8 +690,6 @@ class RegionAgent(OfferingRegion):
         """Return new rows for losses, unless those of this round are final."""
         rules = self._rules
         others = [kind.limits for kind in self._stated.kinds]
-        if not rules.curves_losses:
-            return losses.proposal(flow_w, rules, others)
         # A price of scarcity mostly calls for further offers, and then says nothing about the cost of losses.
         is_call = lacks_offers and not rules.are_offers(price).all()
         lmp = None if is_call else np.ldexp(price[: self._region.network.bus_count], PRICE_BITS)

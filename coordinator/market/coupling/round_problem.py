@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -14,47 +14,37 @@ from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import HUB, from_bitmap, from_fine, integers, overwritten
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
-from coordinator.market.earlier_prices import displacements_w, easings_w
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
-from coordinator.market.flowgate_program import NO_COSTS, FlowgateProgram, Optimum, RowCosts
+from coordinator.market.flowgate_program import FlowgateProgram, Optimum, RowCosts
 from coordinator.market.last_mw import NO_ANCHORS
-from coordinator.market.offers import MAGNIFICATION, MarketRules
-from coordinator.market.outages import NO_OUTAGE_LIMITS
+from coordinator.market.offers import MarketRules
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import FloatArray, IntArray, factorized
+from topology.arrays import IntArray, factorized
 
 
 @dataclass(frozen=True)
-class DisplacedProblem:
+class ExactProblem:
     """The public problem of a round in integers. Columns are published offer steps, region by region, then links."""
 
     price_micro_per_mwh: IntArray
     lower_w: IntArray
     upper_w: IntArray
     balance: ComponentBalance
-    factors: IntArray | SiteFactors
+    site_factors: SiteFactors
     base_w: IntArray
     loading_fine: IntArray
     gate_min_w: IntArray
     gate_max_w: IntArray
     row_names: Sequence[str]
-    displacement_w: IntArray
-    line_violation_micro_per_mwh: int
     region_sizes: Sequence[int]
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
-    magnification: int = MAGNIFICATION
-    firm_micro_per_mwh: int | None = None
-    last_mw_rules: MarketRules | None = None
-    unpublished_supply_w: IntArray | int = 0
-    anchors: IntArray = field(default_factory=NO_ANCHORS.copy)
-    costs: RowCosts = NO_COSTS
-
-    @property
-    def has_grain(self) -> bool:
-        """False if the problem has an earlier price rule. Only those rules use `displacement_w`."""
-        return self.last_mw_rules is not None and self.last_mw_rules.has_grain
+    unpublished_supply_w: IntArray
+    anchors: IntArray
+    costs: RowCosts
+    rules: MarketRules
+    seed: bytes
+    """Only rules that draw their prices use this."""
 
     def in_floats(self) -> FlowgateProgram:
         """Return the problem for the solver."""
@@ -69,26 +59,19 @@ class DisplacedProblem:
             gate_min_w=self.gate_min_w.astype(np.float64),
             gate_max_w=self.gate_max_w.astype(np.float64),
             row_names=self.row_names,
-            line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
+            line_violation_micro_per_mwh=self.rules.line_violation_micro_per_mwh,
             unpublished_more_w=self.unpublished_more_w,
             unpublished_less_w=self.unpublished_less_w,
-            magnification=self.magnification,
-            firm_micro_per_mwh=self.firm_micro_per_mwh,
-            last_mw_rules=self.last_mw_rules,
+            firm_micro_per_mwh=self.rules.firm_micro_per_mwh,
+            rules=self.rules,
             unpublished_supply_w=self.unpublished_supply_w,
             anchors=self.anchors,
             costs=self.costs,
+            seed=self.seed,
         )
 
-    @property
-    def site_factors(self) -> SiteFactors:
-        """The factors by site. In a whole matrix, each column counts as a site."""
-        if isinstance(self.factors, SiteFactors):
-            return self.factors
-        return SiteFactors(self.factors, np.arange(self.factors.shape[1]), NO_OUTAGE_LIMITS)
 
-
-def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
+def accepted_w(problem: ExactProblem, result: pb.IntervalResult) -> IntArray:
     """Return the accepted power of each published offer step, followed by the flow on each link."""
     parts, first = [], 0
     for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
@@ -100,21 +83,18 @@ def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray
 
 @dataclass(frozen=True, slots=True)
 class RoundProblem:
-    """The problem in floats (`program`) and in integers (`displaced`).
+    """The problem in floats (`program`) and in integers (`exact`).
 
     Each variable of the problem is a column. The published steps of offers come first, ordered by region. The links
     follow.
 
     `component` says in which AC component (connected part of the grid) each published step lies. A converter belongs to
     no AC component, so its steps get a placeholder index, one past the last component.
-
-    `rest_w` is the rounding error in each component's fixed injection: the exact value minus the rounded one.
     """
 
     program: FlowgateProgram
-    displaced: DisplacedProblem
+    exact: ExactProblem
     component: IntArray
-    rest_w: FloatArray
 
     @property
     def step_count(self) -> int:
@@ -123,21 +103,15 @@ class RoundProblem:
 
     def steps_of(self, region: int) -> slice:
         """Return the columns of a region's published offer steps."""
-        first = sum(self.displaced.region_sizes[:region])
-        return slice(first, first + self.displaced.region_sizes[region])
-
-    def with_whole_matrix(self) -> RoundProblem:
-        """Return the same problem with its factors as arrays."""
-        factors = self.displaced.site_factors.whole()
-        program = replace(self.program, factors=from_fixed(factors, FACTOR_BITS))
-        return replace(self, program=program, displaced=replace(self.displaced, factors=factors))
+        first = sum(self.exact.region_sizes[:region])
+        return slice(first, first + self.exact.region_sizes[region])
 
     def shared(self, optimum: Optimum, zones: int) -> Optimum:
         """Return the optimum in which equal steps share by the fair rule. The first `zones` rows are for losses."""
         program, quantity_w = self.program, optimum.quantity_w
         balance = np.full(len(quantity_w), NO_PART)
         balance[: self.step_count] = np.where(self.component < program.component_count, self.component, NO_PART)
-        factors = self.displaced.site_factors
+        factors = self.exact.site_factors
         on_losses = factors.part(np.arange(zones), factors.site)
         steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, on_losses)
         flow_w = program.gate_base_w + factors @ quantity_w
@@ -157,67 +131,50 @@ class PublishedMarket:
     published: Sequence[Published]
     factors: Sequence[FactorCache]
     silent: Collection[int]
+    rows: ActiveRows
+    """The table that `gates` belong to."""
+    rules: MarketRules
     seed: bytes
-    line_violation_micro_per_mwh: int
-    rows: ActiveRows | None = None
-    """The table that `gates` belong to. Without it, the flowgates are the only limits."""
-    magnification: int = MAGNIFICATION
-    firm_micro_per_mwh: int | None = None
-    last_mw_rules: MarketRules | None = None
 
-    def problem(self, *, by_site: bool = False) -> RoundProblem:
-        """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor.
-
-        With `by_site`, its factors are `SiteFactors`, which need far less memory than arrays.
-        """
+    def problem(self) -> RoundProblem:
+        """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor."""
         component = np.concatenate([kept.components for kept in self.published])
-        displaced = self._displaced(component)
-        program = displaced.in_floats()
-        rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
-        problem = RoundProblem(program, displaced, component, from_fine(rest_fine))
-        return problem if by_site else problem.with_whole_matrix()
+        exact = self._in_integers(component)
+        return RoundProblem(exact.in_floats(), exact, component)
 
-    def _displaced(self, component: IntArray) -> DisplacedProblem:
-        gates, components = self.gates, self.public.component_count
-        rows = replace(ActiveRows.none(self.public), gates=tuple(gates)) if self.rows is None else self.rows
+    def _in_integers(self, component: IntArray) -> ExactProblem:
+        gates = self.gates
+        components = self.public.component_count
+        rows = self.rows
         row_names, (low_w, high_w) = [f"balance/{c}" for c in range(components)] + rows.names, rows.bounds_w()
         width, price = (
             np.concatenate([getattr(kept, name) for kept in self.published]) for name in ("widths", "prices")
         )
         link_min_w, link_max_w = self._link_limits()
         loading = np.stack([kept.loading_fine for kept in self.published]).sum(axis=0)
-        if self.last_mw_rules and self.last_mw_rules.has_grain:
-            displacement_w = np.zeros(len(row_names), dtype=np.int64)
-        elif self.last_mw_rules:
-            displacement_w = np.rint(easings_w(row_names, high_w - low_w)).astype(np.int64)
-        else:
-            displacement_w = displacements_w(self.seed, row_names, components)
-        return DisplacedProblem(
+        return ExactProblem(
             price_micro_per_mwh=np.concatenate([price, np.zeros_like(link_min_w)]),
             lower_w=np.concatenate([np.zeros_like(width), link_min_w]),
             upper_w=np.concatenate([width, link_max_w]),
             balance=self._balance(component),
-            factors=self._factors(rows),
+            site_factors=self._factors(rows),
             base_w=np.stack([kept.base_w for kept in self.published]).sum(axis=0),
             loading_fine=rows.of_all_rows(loading + integers(gate.base_fine for gate in gates)),
             gate_min_w=low_w,
             gate_max_w=high_w,
             row_names=row_names,
-            displacement_w=displacement_w,
-            line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
             unpublished_supply_w=np.stack([kept.unpublished_supply_w for kept in self.published]).sum(axis=0),
             region_sizes=[kept.count for kept in self.published],
             unpublished_more_w=np.stack([kept.unpublished_more_w for kept in self.published]).sum(axis=0),
             unpublished_less_w=np.stack([kept.unpublished_less_w for kept in self.published]).sum(axis=0),
-            magnification=self.magnification,
-            firm_micro_per_mwh=self.firm_micro_per_mwh,
-            last_mw_rules=self.last_mw_rules,
             anchors=self._anchors(),
             costs=rows.costs,
+            rules=self.rules,
+            seed=self.seed,
         )
 
     def _anchors(self) -> IntArray:
-        if not (self.last_mw_rules and self.last_mw_rules.prices_anchors):
+        if not self.rules.prices_anchors:
             return NO_ANCHORS
         return np.flatnonzero(np.concatenate([kept.is_anchor for kept in self.published]))
 

@@ -49,9 +49,8 @@ def clear_alone(
 
 
 def _solved(region: RegionGrid, problem: Problem) -> CentralSolution:
-    choose = shared_in_network if problem.rules.is_exact else None
     try:
-        return solve_central(problem, choose=choose, prices_last_mw=problem.rules.prices_last_mw)
+        return solve_central(problem, choose=shared_in_network, prices_last_mw=True)
     except InfeasibleError as error:
         raise InfeasibleError(
             f"region {region.name} cannot clear alone ({error}): an island in it cannot deliver or absorb the fixed "

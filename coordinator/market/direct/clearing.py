@@ -168,7 +168,7 @@ class DirectClearing:
         self._review()
         self._program.reserve(site)
         rows = losses or Losses.first(self._network)
-        if rows is not None and losses is None and self._rules.curves_losses:
+        if rows is not None and losses is None:
             return self._with_true_losses(site, width_w, price_per_mwh, fixed_w)
         for _round in range(MAXIMUM_ROUNDS):
             if rows is not None and rows is not self._losses:

@@ -115,7 +115,7 @@ class Refiner:
         if all(offer.true_cost is None for offer in offers):
             return Refined(list(offers), {})
         market = _Market(self.network, offers, demand_w, self._rules)
-        if self.network.resistance is not None and self._rules.curves_losses and not self.network.feeders:
+        if self.network.resistance is not None and not self.network.feeders:
             power_w = market.true_powers_w()
             return Refined(market.offers_at(power_w), market.by_unit(power_w))
         centre_w = np.array([(focus_w or {}).get(unit, np.nan) for unit in market.units], dtype=np.float64)

@@ -21,7 +21,7 @@ from coordinator.market.coupling.wire import integers
 from coordinator.market.direct.fair_shares import Room, Steps, bounds_in, effects_in, shared_fairly
 from coordinator.market.direct.program import limits_w
 from coordinator.market.flowgate_program import DUAL_NOISE_MICRO
-from coordinator.market.last_mw import NO_ANCHORS, SolvedMarket, Supply, grain_w
+from coordinator.market.last_mw import SolvedMarket, Supply, grain_w
 from coordinator.market.limits import Limits
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepTable
@@ -82,7 +82,7 @@ class FeederProgram:
         cost, upper = np.append(self.price, 0) / MICRO, np.append(self.width_w / self._unit_w, np.inf)
         self._model = LinearProgram(cost, sp.csc_matrix(row), zero, zero, np.zeros_like(upper), upper, presolve=False)
         self._model.expect_new_costs()
-        self.anchors = steps.anchors if rules.prices_anchors else NO_ANCHORS
+        self.anchors = steps.anchors
         # The curve counts every watt. Only the rounded plans of stores need a grain, and the lines that are just full.
         self._most_grain_w = rules.most_grain_w if self.anchors.size else 0
         self._rows = integers(())

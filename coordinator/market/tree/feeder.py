@@ -78,7 +78,7 @@ def member_region(
 
 
 class FeederRegion(MemberRegion):
-    """A region that sends a curve. On chains before protocol version 3, it sends rows and offers like any other."""
+    """A region that sends a curve."""
 
     def __init__(
         self,
@@ -110,22 +110,14 @@ class FeederRegion(MemberRegion):
         return joined.with_flow_limits(np.append(own.flow_min_w, -unlimited_w), np.append(own.flow_max_w, unlimited_w))
 
     @property
-    def _sends_curve(self) -> bool:
-        return self._rules.is_exact
-
-    @property
     def published_steps(self) -> int:
-        if not self._sends_curve:
-            return super().published_steps
         return min(len(self._width_w), self._current.steps.offer_count)
 
     def lines_to_watch(self) -> IntArray:
-        return integers(()) if self._sends_curve else super().lines_to_watch()
+        return integers(())
 
     def submit(self) -> bytes:
         """Return the first curve. Its rows fit the dispatch at the price that the region expects."""
-        if not self._sends_curve:
-            return super().submit()
         rules, whole, ties = self._rules, self._whole, self.outline.ties
         expected = 0.0 if self._last_price is None else self._last_price[self._region.boundary[0]]
         price = float(round(min(max(expected, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)))
@@ -207,8 +199,6 @@ class FeederRegion(MemberRegion):
 
     def vote(self, data: bytes) -> bytes:
         """Accept a round's result, or object with a new curve. Raises ProtocolError and SolverError."""
-        if not self._sends_curve:
-            return super().vote(data)
         state, rules, curve = self._current, self._rules, self._curve
         result, is_balanced = self._read_result(data, self._width_w, self._first_line)
         price = float(from_fixed(result.price[:1], PRICE_BITS).clip(-dearest_step(rules), dearest_step(rules))[0])
@@ -294,7 +284,4 @@ class FeederRegion(MemberRegion):
 
     def close(self) -> None:
         """End an agreed interval. The price at the connection is the expected one of the next interval."""
-        if self._sends_curve:
-            self._last_price = np.full(len(self.clearing.price), from_fixed(self._result.price[:1], PRICE_BITS)[0])
-        else:
-            super().close()
+        self._last_price = np.full(len(self.clearing.price), from_fixed(self._result.price[:1], PRICE_BITS)[0])

@@ -125,7 +125,7 @@ class TopGroup(GroupHub):
         assumed_w = np.where(margin < 0, pool.width_w, 0)
         program = self._program(assumed_w)
         first = np.append(np.union1d(nearest, program.anchors), np.arange(steps, program.balance.columns))
-        self._last = solve_flowgates(program, self._seed, likely, first)
+        self._last = solve_flowgates(program, likely, first)
         return assumed_w + self._last.quantity_w[:steps], self._last
 
     def _shared_w(self, accepted_w: FloatArray, optimum: Optimum) -> FloatArray:
@@ -193,10 +193,10 @@ class TopGroup(GroupHub):
             line_violation_micro_per_mwh=self.rules.line_violation_micro_per_mwh,
             unpublished_more_w=pool.unpublished_more_w,
             unpublished_less_w=pool.unpublished_less_w,
-            magnification=self.rules.magnification,
-            last_mw_rules=self.rules.for_last_mw,
+            rules=self.rules,
             unpublished_supply_w=pool.unpublished_supply_w,
             anchors=np.flatnonzero(pool.width_w == 0),
+            seed=self._seed,
         )
 
     def tally(self, votes: Sequence[bytes]) -> bool:

@@ -1,12 +1,13 @@
 """Lines that are full to the watt on chains. Protocol version 3 clears them, and version 2 keeps its rules."""
 
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.statements.topics import Interval, Step
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
+from coordinator.interval.party.region_party import RegionParty
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MarketRules
 from tests.coordinator.interval import interval_support
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.tree import support
@@ -34,22 +35,14 @@ def offer(net, market, number):
 def test_each_version_has_its_own_result(monkeypatch, version, cost):
     for module in (interval_support, support):
         monkeypatch.setattr(module, "IntervalChain", partial(IntervalChain, version=version))
+    monkeypatch.setattr("coordinator.market.tree.feeder.is_feeder", lambda *_: version >= 3)
+
+    def vote_as_then(party, _on_hub):
+        party._known = replace(party._known, rules=MarketRules(is_exact=version >= 3, draws_prices=True))
+
+    monkeypatch.setattr(RegionParty, "follow_rules", vote_as_then)
     market = lanes(1, 30)
     net = flat_net(market)
     net.run(offer(net, market, 0))
     assert [one.objective_micro_per_h for one in net.agreements()] == [cost]
     assert TreeNet(market, [["A"], ["B"]]).run().agreed.objective_micro_per_h == cost
-
-
-def test_an_interval_keeps_the_rules_under_which_it_began(monkeypatch):
-    monkeypatch.setattr(Rule.EXACT_CLEARING, "since", NEWEST_VERSION + 1)
-    net = flat_net(lanes(3, 30))
-    net.target = first = offer(net, lanes(3, 30), 0)
-    while (running := HubIntervals.of(net.hub.state.view).running) is None or running.waiting_for is not Step.RESULT:
-        net.step()
-    monkeypatch.undo()
-    net.restart_hub()
-    net.restart(1)
-    net.run(first)
-    net.run(offer(net, lanes(3, 70), 1))
-    assert [one.objective_micro_per_h for one in net.agreements()] == [EXACT - 9_000, EXACT]

@@ -266,11 +266,10 @@ def test_an_imbalance_that_published_steps_could_remove_is_rejected() -> None:
     leader = hub.copy()
     message = pb.CouplingResult.FromString(leader.clear(submissions))
     result = message.intervals[0]
-    displaced = leader.displaced_problem()
     for part in result.acceptances:
         part.CopyFrom(pb.RegionAcceptance(full=bytes(len(part.full))))
     result.link_w[:] = [0] * len(result.link_w)
-    result.imbalance_w[:] = displaced.base_w.tolist()
+    result.imbalance_w[:] = leader._problem.exact.base_w.tolist()
     assert any(result.imbalance_w)
     with pytest.raises(CertificateError):
         hub.adopt(submissions, message.SerializeToString(deterministic=True))

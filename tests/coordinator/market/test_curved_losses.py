@@ -148,10 +148,11 @@ def test_the_flows_of_the_interval_before_save_rounds():
 def test_the_error_of_the_earlier_method_covers_its_distance_from_the_optimum():
     market = close_offers()
     market = replace(market, rules=replace(market.rules, has_curved_losses=False))
-    coupled = couple(open_session(market), market)
-    clearing = coupled.clearing
+    problem = market.problem()
+    solution = solve_central(problem)
+    clearing = rounded_clearing(problem, solution)
     error = loss_error(clearing.losses, clearing.flow_w(market.network), 1.0 * clearing.price, market.rules)
-    distance_per_h = abs(coupled.objective / MICRO - cone_optimum(coupled.problem).cost_per_h)
+    distance_per_h = abs(solution.objective_micro_per_h / MICRO - cone_optimum(problem).cost_per_h)
     assert error.misses_prices
     assert 1 < distance_per_h <= error.cost_per_h
 

@@ -55,6 +55,6 @@ def test_an_optimum_that_misses_its_rows_is_solved_again(
         return replace(solution, columns=solution.columns + drift)
 
     monkeypatch.setattr(LinearProgram, "solve", drifting)
-    optimum = solve_flowgates(congested_program(), b"seed")
+    optimum = solve_flowgates(congested_program())
     assert optimum.quantity_w == pytest.approx([60 * MW, 40 * MW], abs=MISS_W)
     assert caplog.text.count("missed a row by 100 W") == wrong_answers

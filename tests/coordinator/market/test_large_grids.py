@@ -20,6 +20,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, 
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
+from coordinator.market.prices_before_v7 import _magnified
 from coordinator.market.quadratic import QuadraticCost
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.studies.clearing.study import Settings, Study
@@ -129,7 +130,7 @@ def test_a_magnified_program_has_the_flows_that_validators_compute():
     factors = SiteFactors(of_gates, np.arange(2), outages)
     origin_w = np.full(2, 10**11)
     limit_w = program.gate_base_w + factors.exact_flows(origin_w << 10) / 1024
-    magnified = replace(program, factors=factors, gate_max_w=limit_w).magnified(1.0 * origin_w)
+    magnified = _magnified(replace(program, factors=factors, gate_max_w=limit_w), 1.0 * origin_w)
     assert np.abs(magnified.gate_max_w).max() < 0.25
 
 

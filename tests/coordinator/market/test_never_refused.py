@@ -230,7 +230,8 @@ def test_a_line_that_fills_up_over_a_day_is_kept_to_the_watt(groups):
 
 
 @pytest.mark.parametrize("way", [flat, tree])
-def test_the_rules_before_version_3_stay_as_they_were(way):
+def test_the_rules_before_version_3_stay_as_they_were(way, monkeypatch):
+    monkeypatch.setattr("coordinator.market.tree.feeder.is_feeder", lambda *_: False)
     with pytest.raises(CertificateError, match="gap"):
         way(lanes(3, 70, MarketRules(is_exact=False)))
     assert way(lanes(1, 30, MarketRules(is_exact=False)))[0] == 17_097_000

@@ -145,17 +145,13 @@ def test_the_load_pays_for_marginal_losses_and_no_price_invents_any(regions, pri
     assert clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(price * 1.134, abs=0.5)
 
 
-@pytest.mark.parametrize(("renews_slopes", "surplus"), [(True, 15), (False, 30)])
-def test_marginal_losses_forget_the_flows_from_before_a_limit(renews_slopes, surplus):
-    """Two full lines lose 2 * 0.01 * 50**2 / 100 MW, half at 10 and half at 50. Prices collect that once more.
-
-    The old rule takes the slopes at 75 MW, between the limit and the 100 MW of the first round.
-    """
+def test_marginal_losses_forget_the_flows_from_before_a_limit():
+    """Two full lines lose 2 * 0.01 * 50**2 / 100 MW, half at 10 and half at 50. Prices collect that once more."""
     offers = [generator("cheap", 0, (300 * MW, 10)), generator("dear", 1, (300 * MW, 50))]
     market = small_market([(0, 1, 0.1), (0, 1, 0.1)], "AA", offers, {1: 200 * MW}, limits_mw={0: 50, 1: 50})
-    market = operated(replace(market, rules=replace(market.rules, renews_slopes=renews_slopes)), losses=True)
+    market = operated(market, losses=True)
     losses = couple(open_session(market), market).clearing.losses
-    assert losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(surplus, 0.01)
+    assert losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(15, 0.01)
 
 
 def test_outdated_slopes_cost_no_round_if_losses_are_free():

@@ -14,15 +14,17 @@ from hypothesis import strategies as st
 
 from coordinator.market.certificate import price_tolerance
 from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.coupling.price_rule import DisplacedProblem, check_price_rule
+from coordinator.market.coupling import proof_before_v7
+from coordinator.market.coupling.price_rule import check_price_rule
+from coordinator.market.coupling.round_problem import ExactProblem
 from coordinator.market.coupling.wire import HUB
-from coordinator.market.earlier_prices import displacements_w
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.flowgate_prices import solve_flowgates
 from coordinator.market.flowgate_program import FlowgateProgram, Optimum
 from coordinator.market.last_mw import EASING
 from coordinator.market.offers import MICRO, MarketRules, Offer
+from coordinator.market.prices_before_v7 import displacements_w
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.support.coupling import MW, MessageByMessage, couple, generator, open_session, small_market
 from tests.support.random_grids import Market, Recipe, integers, make_market, recipes
@@ -136,14 +138,14 @@ def permuted(program: FlowgateProgram, order: np.ndarray) -> FlowgateProgram:
     )
 
 
-@pytest.mark.parametrize("rules", [None, MarketRules()], ids=["drawn", "last MW"])
+@pytest.mark.parametrize("rules", [MarketRules(draws_prices=True), MarketRules()], ids=["drawn", "last MW"])
 @pytest.mark.parametrize("seed", range(10))
-def test_duals_do_not_depend_on_where_the_solver_starts(seed: int, rules: MarketRules | None) -> None:
+def test_duals_do_not_depend_on_where_the_solver_starts(seed: int, rules: MarketRules) -> None:
     random = np.random.default_rng(seed)
-    program = replace(degenerate_program(random), last_mw_rules=rules)
-    first: Optimum = solve_flowgates(program, b"seed")
+    program = replace(degenerate_program(random), rules=rules, seed=b"seed")
+    first: Optimum = solve_flowgates(program)
     for _ in range(4):
-        other = solve_flowgates(permuted(program, random.permutation(24)), b"seed")
+        other = solve_flowgates(permuted(program, random.permutation(24)))
         assert other.energy_price == pytest.approx(first.energy_price, abs=1 / 16)
         assert other.shadow_price == pytest.approx(first.shadow_price, abs=1 / 16)
 
@@ -166,8 +168,8 @@ class Announced:
     def __init__(self, market: Market, number: int = 0) -> None:
         theatre = MessageByMessage(market)
         assert theatre.play(number)
-        assert theatre.displaced
-        self.problem: DisplacedProblem = theatre.displaced
+        assert theatre.problem
+        self.problem: ExactProblem = theatre.problem
         last = max(turn for kind, _, turn in theatre.sent if kind == "CouplingResult")
         self.result = pb.CouplingResult.FromString(theatre.sent["CouplingResult", HUB, last]).intervals[0]
 
@@ -295,14 +297,16 @@ def test_the_witness_of_another_interval_is_rejected() -> None:
         check_price_rule(first.problem, second.result)
 
 
-def test_another_displacement_of_a_binding_row_is_rejected() -> None:
+def test_another_displacement_of_a_binding_row_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     announced = Announced(of_version_6(congested_market()))
     binding = [0, *(1 + gate for gate in announced.result.priced_flowgate)]
+    due_w = proof_before_v7._displacement_w(announced.problem)
     for row in binding:
-        displaced = announced.problem.displacement_w.copy()
+        displaced = due_w.copy()
         displaced[row] += 40 if displaced[row] > 0 else -40
+        monkeypatch.setattr(proof_before_v7, "_displacement_w", lambda _problem, displaced=displaced: displaced)
         with pytest.raises(CertificateError, match="price rule"):
-            check_price_rule(replace(announced.problem, displacement_w=displaced), announced.result)
+            check_price_rule(announced.problem, announced.result)
 
 
 @pytest.mark.heavy
@@ -335,12 +339,6 @@ def test_linked_components_with_room_of_their_own_cannot_omit_the_displacement(d
             acceptance.ClearField("witness_fine")
 
     announced.assert_rejects(choose_a_price)
-
-
-def test_the_public_problem_has_its_factors_as_an_array():
-    problem = Announced(congested_market()).problem
-    assert problem.factors[0].any()
-    assert problem.factors.T.shape == (len(problem.upper_w), len(problem.gate_max_w))
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.direct.clearing import DirectClearing
-from coordinator.market.errors import CertificateError, ProtocolError, SolverError
+from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer, Step, StepKind
 from gridaccord.runs.results.checks.transfer_rules import transfers_micro
@@ -251,8 +251,6 @@ def test_a_row_settles_between_the_slopes_of_a_load_and_of_the_roof_beside_it(se
     voltage_pu, _ = peer_flow(market, clearing.accepted_w)
     assert clearing.voltages.voltage_pu(len(voltage_pu))[1:] == pytest.approx(voltage_pu[1:], abs=1e-5)
     assert np.abs(voltage_pu[1:] - 1).max() == pytest.approx(0.05, abs=1e-4)
-    with pytest.raises(SolverError, match="have not settled"):
-        solve_central(replace(market, rules=replace(market.rules, has_curved_losses=False)).problem())
 
 
 def test_the_region_of_the_feeder_gets_the_rent_of_its_rows():

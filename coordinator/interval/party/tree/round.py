@@ -65,7 +65,7 @@ class Round:
         self, known: GroupKnowledge, transcript: Transcript, books: HubIntervals, running: Running, beacon: bytes = b""
     ) -> None:
         """`beacon` seeds the price rule of the top hub."""
-        self.known, self.running = replace(known, rules=books.market_rules(known.rules)), running
+        self.known, self.running = replace(known, rules=books.running_rules(known.rules)), running
         self._transcript, self._books, self._beacon = transcript, books, beacon
         self._network, self._chains = known.tree.networks[known.name], books.chains()
         self._interval = message_interval(running.interval)

@@ -6,6 +6,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.party.following import Beacon
 from coordinator.interval.party.region_party import UNUSABLE
+from coordinator.interval.party.rounds_before_v9 import hub_abandons
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.party.tree.rounding import is_same_in_tree
@@ -55,9 +56,9 @@ class TopDuty:
             else:
                 self.fault = "the gate closed before this node began to follow the chain"
 
-    def topic(self, _view: View) -> Topic | None:
+    def topic(self, view: View) -> Topic | None:
         """Return the topic on which the hub's validators must make a statement now, or None."""
-        return None if self._round is None else self._round.running.topic
+        return None if self._round is None or hub_abandons(HubIntervals.of(view)) else self._round.running.topic
 
     def message(self, topic: Topic) -> bytes | None:
         """Return this validator's proposal, or None if it has none."""

@@ -127,7 +127,7 @@ class ZoneLosses(OwnRows[Losses]):
         Return None if the result is near enough, or if the flows have swung, because they would swing again.
         """
         solved = self.limits.beside(others)
-        if not rules.curves_losses or self._polishes == _MOST_POLISHES or not solved.is_steady:
+        if self._polishes == _MOST_POLISHES or not solved.is_steady:
             return None
         if (series := CurvedLosses.none_yet(solved).following(solved, flow_w, lmp, rules)) is None:
             return None

@@ -58,10 +58,6 @@ class SiteFactors(FactorsBySite):
         weighted = np.flatnonzero(by_gate)
         return np.asarray(by_gate[weighted] @ self._floats[weighted])[self.site]
 
-    def whole(self) -> IntArray:
-        """Return the whole matrix, in 2**-40."""
-        return self._rows(self.of_gates, np.arange(len(self.line)))[:, self.site]
-
     def part(self, rows: IntArray, sites: IntArray) -> FloatArray:
         """Return the factors of some sites on some rows, as floats."""
         return from_fixed(self._rows(self.of_gates, rows)[:, sites], FACTOR_BITS)

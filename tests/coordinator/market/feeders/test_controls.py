@@ -10,8 +10,8 @@ import pytest
 import gridaccord as ga
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import limits_of
-from coordinator.market.errors import CertificateError, SolverError
-from coordinator.market.offers import MICRO, MarketRules, Offer, Step
+from coordinator.market.errors import CertificateError
+from coordinator.market.offers import MICRO, Offer, Step
 from tests.coordinator.market.feeders.test_always_clears import battery_feeder
 from tests.coordinator.market.test_never_refused import alone, flat, tree
 from tests.coordinator.market.test_voltages import peer_flow, with_feeder
@@ -64,7 +64,7 @@ def test_a_battery_that_covers_its_load_leaves_all_import_limits_above_the_floor
 
 
 @pytest.mark.slow
-def test_a_feeder_that_an_earlier_release_has_stored_settles_only_under_the_new_rule():
+def test_a_feeder_that_an_earlier_release_has_stored_settles():
     case = read_case(CASES / "netted_loads")
     buses = replace(case.grid.buses[0], demand_mw=30), *case.grid.buses[1:]
     market = feeder_market(replace(case.grid, buses=buses, voltage=case.reactive))
@@ -73,8 +73,6 @@ def test_a_feeder_that_an_earlier_release_has_stored_settles_only_under_the_new_
     stored = replace(feeder, fixed_var=0 * feeder.fixed_var, var_per_w=np.ldexp(ratios, RATIO_BITS).astype(np.int64))
     upgraded = replace(market, network=replace(market.network, feeders=(stored,)))
     assert alone(upgraded)[0] == pytest.approx(alone(market)[0], rel=1e-4)
-    with pytest.raises(SolverError, match="not settled"):
-        alone(replace(upgraded, rules=MarketRules(keeps_apart=False)))
 
 
 @cache

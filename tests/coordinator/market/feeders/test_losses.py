@@ -72,5 +72,3 @@ def test_a_low_voltage_ring_between_two_regions_clears_although_its_rows_are_rou
     units = (Resource("supply", "station", 0, 1),)
     market = feeder_market(Grid("ring", 1.0, buses, ring, units, voltage=data, losses=True))
     assert flat(market)[1].accepted_w.tolist() == pytest.approx([40_000, 45_000 - 38_400], abs=64)
-    with pytest.raises(CertificateError, match="does not follow from the shadow prices"):
-        flat(replace(market, rules=replace(market.rules, allows_rounded_rows=False)))

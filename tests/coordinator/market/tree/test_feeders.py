@@ -78,7 +78,8 @@ def test_the_messages_upward_hold_no_row_and_no_household():
     assert message["factors"] == (1 << 40).to_bytes(8, "little")
 
 
-def test_chains_before_version_3_get_rows_and_offers():
+def test_chains_before_version_3_get_rows_and_offers(monkeypatch):
+    monkeypatch.setattr("coordinator.market.tree.feeder.is_feeder", lambda *_: False)
     market = replace(village(), rules=MarketRules(is_exact=False))
     session = Overheard(market.cut(), market.rules, 4)
     assert [one.branch for one in checked(session, steps_of(market)).public.flowgates] == ["L4"]

@@ -1,4 +1,6 @@
-"""How markets choose prices before protocol version 7. Only chains and stored blocks of those versions need this.
+"""How markets chose prices before protocol version 7. Today's rule is `last_mw`.
+
+Only `audit` and `report` need this. They solve an old round, or the market of a region that cleared alone, again.
 
 The problem is solved again with each right-hand side shifted ("displaced") by less than half a watt. The solver cannot
 resolve such amounts beside gigawatts, so it magnifies the surroundings of the optimum.
@@ -19,7 +21,7 @@ from __future__ import annotations
 import hashlib
 import zlib
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -40,9 +42,10 @@ from coordinator.market.flowgate_program import (
 )
 from coordinator.market.last_mw import Room, SolvedMarket
 from coordinator.market.linear_program import LinearProgram, ProgramArrays
-from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
+MAGNIFICATION = 256
 LESS = -1
 MORE = 1
 EITHER = 0
@@ -64,20 +67,33 @@ FAR_W = 1 << 40
 _NEGLIGIBLE_GAP_MICRO_PER_H = 100.0
 
 
-def displaced_optimum(program: FlowgateProgram, model: LazyProgram, plain: LazySolution, seed: bytes) -> Optimum:
+@dataclass(frozen=True, kw_only=True)
+class WitnessedOptimum(Optimum):
+    """An optimum with the proof of its prices: the quantities of the displaced problem, and each balance's sign."""
+
+    witness_w: FloatArray
+    balance_sign: IntArray
+
+
+def magnification(rules: MarketRules) -> int:
+    """Return the number of magnified watts in a watt. Versions 1 and 2 displace by whole watts."""
+    return MAGNIFICATION if rules.is_exact else 1
+
+
+def optimum_before_v7(program: FlowgateProgram, model: LazyProgram, plain: LazySolution) -> WitnessedOptimum:
     """Return the quantities of the solved program, with the prices of the displaced one."""
     balances = program.component_count
     short = np.sign(-plain.imbalance_w) * (np.abs(plain.imbalance_w) > LAZY_TOLERANCE_W)
-    times, origin_w, seen = program.magnification, np.zeros_like(plain.quantity_w), program
+    times, origin_w, seen = magnification(program.rules), np.zeros_like(plain.quantity_w), program
     if times > 1:
         origin_w = np.rint(plain.quantity_w)
         model.change_bounds(seen := _magnified(program, origin_w))
-    if program.last_mw_rules:
+    if program.rules.prices_last_mw:
         easing_w = easings_w(program.row_names, program.gate_max_w - program.gate_min_w)
-        sign = _room_at(program, plain.quantity_w).directions(program.last_mw_rules, program.row_names)
+        sign = _room_at(program, plain.quantity_w).directions(program.rules, program.row_names)
         displaced = _solve_eased(model, easing_w, sign, short)
     else:
-        shift = displacements_w(seed, program.row_names, balances).astype(np.float64)
+        shift = displacements_w(program.seed, program.row_names, balances).astype(np.float64)
         sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
         displaced, sign = _solve_displaced(seen, model, shift, sign, short)
     witness_w, quantity_w, violation_w = origin_w + displaced.quantity_w / times, plain.quantity_w, plain.violation_w
@@ -87,7 +103,7 @@ def displaced_optimum(program: FlowgateProgram, model: LazyProgram, plain: LazyS
         quantity_w, violation_w = witness_w, displaced.violation_w / times
     unpublished = (program.unpublished_more_w > 0) | (program.unpublished_less_w > 0)
     empty = program.balance.empty & (short == 0) & ~unpublished
-    return Optimum(
+    return WitnessedOptimum(
         quantity_w=quantity_w,
         witness_w=witness_w,
         energy_price=np.where(empty, 0.0, displaced.energy_price),
@@ -192,7 +208,7 @@ def _room_at(program: FlowgateProgram, quantity_w: FloatArray) -> PublishedRoom:
 
 def _magnified(program: FlowgateProgram, origin_w: FloatArray) -> FlowgateProgram:
     """Return the program whose columns are the changes from `origin_w`, times the magnification."""
-    times = program.magnification
+    times = magnification(program.rules)
     factors = program.factors
     # Magnified, an error of 0.02 W would break the price rule.
     caused_w = factors.accurate_flows(origin_w) if isinstance(factors, FactorsBySite) else factors @ origin_w
@@ -211,13 +227,12 @@ def _magnified(program: FlowgateProgram, origin_w: FloatArray) -> FlowgateProgra
         gate_max_w=seen(program.gate_max_w - flow_w),
         unpublished_more_w=times * program.unpublished_more_w,
         unpublished_less_w=times * program.unpublished_less_w,
-        magnification=1,
     )
 
 
 def _gap_micro_per_h(program: FlowgateProgram, plain: LazySolution, displaced: LazySolution) -> float:
     """Return by how much the plain solution misses the optimality conditions at the displaced prices."""
-    quantity_w, mu, times = plain.quantity_w, displaced.shadow_price, program.magnification
+    quantity_w, mu, times = plain.quantity_w, displaced.shadow_price, magnification(program.rules)
     move_w = quantity_w - np.rint(quantity_w) - displaced.quantity_w / times
     limit_w = np.where(mu > 0, program.gate_min_w, program.gate_max_w)
     slack_w = np.where(mu != 0, program.gate_base_w + program.factors @ quantity_w - limit_w, 0.0)
@@ -278,13 +293,7 @@ def bound_shifts(easing: FloatArray, direction: IntArray) -> FloatArray:
     return np.array([np.where(sign == MORE, easing, -easing), np.where(sign == LESS, -easing, easing)])
 
 
-def eased_duals(program: LinearProgram, shifts: FloatArray, magnification: int) -> FloatArray:
-    """Return the duals of a solved program if the two bounds of each row move by `shifts / magnification`."""
-    with program.seen_from_optimum() as room:
-        return program.solve_within(Room(magnification * room.columns, magnification * room.rows + shifts)).duals
-
-
-def duals_alone(
+def duals_alone_v6(
     program: LinearProgram, market: SolvedMarket, balance: ComponentBalance, arrays: ProgramArrays
 ) -> FloatArray:
     """Return the duals of a region that clears alone in version 6. Steps and links are the market's last columns."""
@@ -295,4 +304,6 @@ def duals_alone(
     easing_w = easings(len(market.balances), range_w[market.limits])
     shifts_w = np.zeros((2, len(range_w)))
     shifts_w[:, np.append(market.balances, market.limits)] = bound_shifts(easing_w, directions(*room_w, balance.linked))
-    return eased_duals(program, shifts_w / POWER_UNIT_W, MAGNIFICATION)
+    with program.seen_from_optimum() as room:
+        eased = Room(MAGNIFICATION * room.columns, MAGNIFICATION * room.rows + shifts_w / POWER_UNIT_W)
+        return program.solve_within(eased).duals

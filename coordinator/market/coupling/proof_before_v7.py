@@ -1,6 +1,6 @@
-"""The proof of prices before protocol version 7. Only chains and stored blocks of those versions need this.
+"""The proof of prices before protocol version 7. `audit` and `report` check old rounds with it.
 
-The announced prices must be the duals of a displaced problem (see `earlier_prices`), which are normally unique.
+The announced prices must be the duals of a displaced problem (see `prices_before_v7`), which are normally unique.
 
 As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
 Together, the witness and the prices must satisfy the optimality conditions of the displaced problem. The prices are
@@ -15,30 +15,33 @@ from __future__ import annotations
 from dataclasses import replace
 
 import numpy as np
-import scipy.sparse as sp
 
 from coordinator.market.certificate import price_tolerance
-from coordinator.market.coupling.round_problem import DisplacedProblem, RoundProblem, accepted_w
+from coordinator.market.coupling.round_problem import ExactProblem, accepted_w
 from coordinator.market.coupling.wire import HUB, expect, integers, overwritten, scattered, to_fine
-from coordinator.market.earlier_prices import EITHER, FAR_W, LEAST_ROOM_W, LESS, MORE, PublishedRoom
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.flowgate_program import ROOM_W, Optimum, imbalance_price_factor
-from coordinator.market.linear_program import LinearProgram
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.flowgate_program import ROOM_W, imbalance_price_factor
+from coordinator.market.prices_before_v7 import (
+    EITHER,
+    FAR_W,
+    LEAST_ROOM_W,
+    LESS,
+    MORE,
+    PublishedRoom,
+    WitnessedOptimum,
+    displacements_w,
+    easings_w,
+    magnification,
+)
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 WITNESS_TOLERANCE_FINE = 4 << 10
 """The witness may violate a constraint by 4 magnified W. That cannot hide a displacement, which is at least 16."""
-_NEGLIGIBLE_MICRO_PER_H = 10.0
-_MOVES_W = 16
-"""`cost_preserved` adjusts quantities by at most this many watts in total, to keep the gap small in large markets."""
-_MISS_W = 2.5
-"""The error that `cost_preserved` may cause in a balance or a flow."""
 
 
-def check_final_prices(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
+def check_final_prices_before_v7(problem: ExactProblem, result: pb.IntervalResult) -> bool:
     """Raise CertificateError unless the result's prices are duals of the displaced problem.
 
     Return True if these prices are provably unique, and False if other prices might be optimal too.
@@ -47,19 +50,20 @@ def check_final_prices(problem: DisplacedProblem, result: pb.IntervalResult) -> 
     _raise_if_missed(problem, missed, np.abs(missed) > WITNESS_TOLERANCE_FINE)
     _check_gates(problem, witness, shadow, WITNESS_TOLERANCE_FINE)
     inside = _check_reduced_costs(problem, witness, integers(result.energy_price), shadow, WITNESS_TOLERANCE_FINE)
-    binding_balances = np.count_nonzero(_binding_side(result)) if problem.last_mw_rules else len(problem.base_w)
+    binding_balances = np.count_nonzero(_binding_side(result)) if problem.rules.prices_last_mw else len(problem.base_w)
     return inside == int(binding_balances + np.count_nonzero(shadow))
 
 
-def check_any_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
-    """Check prices as `check_final_prices` does, but for any round, including one that does not balance yet.
+def check_round_prices_before_v7(problem: ExactProblem, result: pb.IntervalResult, margin_fine: int) -> None:
+    """Check the prices of any round, including one that does not balance yet. The tolerance is smaller by a margin.
 
     Supply must equal demand in each connected part of the grid (component), both in the result and in the witness. A
     component is exempt if its energy price has reached the penalty for an imbalance. Raises CertificateError.
     """
+    tolerance_fine = WITNESS_TOLERANCE_FINE - margin_fine
     shadow, energy = _shadow_price(problem, result), integers(result.energy_price)
     problem, witness, missed = _witnessed(problem, result)
-    firm = problem.firm_micro_per_mwh or problem.line_violation_micro_per_mwh
+    firm = problem.rules.firm_micro_per_mwh
     ceiling = round(firm * imbalance_price_factor(problem.balance)) << PRICE_BITS
     called_for = np.abs(energy) >= ceiling - price_tolerance(energy, shadow)
     imbalance = integers(result.imbalance_w)
@@ -69,17 +73,30 @@ def check_any_prices(problem: DisplacedProblem, result: pb.IntervalResult, toler
     _check_reduced_costs(problem, witness, energy, shadow, tolerance_fine)
 
 
-def _witnessed(problem: DisplacedProblem, result: pb.IntervalResult) -> tuple[DisplacedProblem, IntArray, IntArray]:
-    """Return the magnified problem, the witness, and its surplus in each component. Check the witness's bounds."""
-    witness, magnified = witness_fine(problem, result), _magnified(problem, accepted_w(problem, result))
+def _witnessed(problem: ExactProblem, result: pb.IntervalResult) -> tuple[ExactProblem, IntArray, IntArray]:
+    """Return the magnified problem with its widened limits, the witness, and its surplus in each component.
+
+    Raises CertificateError if the witness is out of bounds, or if a balance has the wrong sign.
+    """
+    witness = witness_fine(problem, result)
+    magnified = _magnified(problem, accepted_w(problem, result))
     _check_bounds(magnified, witness)
-    if problem.last_mw_rules:
-        _check_directions(problem, problem.last_mw_rules, result)
-        return magnified, witness, _beyond_easing_fine(magnified, witness, result)
-    return magnified, witness, _missed_fine(magnified, witness, _signed_displacement(problem, result))
+    of_balances_w, wider_w = np.split(_displacement_w(problem), [len(problem.base_w)])
+    widened = replace(magnified, gate_min_w=magnified.gate_min_w - wider_w, gate_max_w=magnified.gate_max_w + wider_w)
+    if problem.rules.prices_last_mw:
+        _check_directions(problem, result)
+        return widened, witness, _beyond_easing_fine(widened, witness, result, of_balances_w)
+    return widened, witness, _missed_fine(widened, witness, _signed_displacement(problem, result, of_balances_w))
 
 
-def _check_directions(problem: DisplacedProblem, rules: MarketRules, result: pb.IntervalResult) -> None:
+def _displacement_w(problem: ExactProblem) -> IntArray:
+    """Return the easing of each row in version 6, or its drawn displacement in earlier versions."""
+    if problem.rules.prices_last_mw:
+        return np.rint(easings_w(problem.row_names, problem.gate_max_w - problem.gate_min_w)).astype(np.int64)
+    return displacements_w(problem.seed, problem.row_names, len(problem.base_w))
+
+
+def _check_directions(problem: ExactProblem, result: pb.IntervalResult) -> None:
     """Check the announced direction of each balance. The hub chose it before rounding, so a few watts may differ."""
     sign = integers(result.balance_sign)
     expect(len(sign) == len(problem.base_w), HUB, "each component needs a balance sign of -1, 0 or 1")
@@ -94,7 +111,7 @@ def _check_directions(problem: DisplacedProblem, rules: MarketRules, result: pb.
     )
     is_wrong = np.ones(len(sign), dtype=np.bool_)
     for least_w in (LEAST_ROOM_W, 1, 4 * LEAST_ROOM_W):
-        is_wrong &= sign != room.directions(rules, problem.row_names, least_w)
+        is_wrong &= sign != room.directions(problem.rules, problem.row_names, least_w)
         if not is_wrong.any():
             return
     name = problem.row_names[int(is_wrong.argmax())]
@@ -109,21 +126,23 @@ def _binding_side(result: pb.IntervalResult) -> IntArray:
     return np.where((sign == EITHER) & is_priced, np.where(energy > 0, LESS, MORE), sign)
 
 
-def _beyond_easing_fine(problem: DisplacedProblem, witness: IntArray, result: pb.IntervalResult) -> IntArray:
+def _beyond_easing_fine(
+    problem: ExactProblem, witness: IntArray, result: pb.IntervalResult, easing_w: IntArray
+) -> IntArray:
     """Return how far each component's surplus in the witness is from the surplus that its easing calls for."""
     side = _binding_side(result)
-    easing_fine = problem.displacement_w[: len(problem.base_w)] << 10
+    easing_fine = easing_w << 10
     least_fine = np.where(side == MORE, easing_fine, -easing_fine)
     most_fine = np.where(side == LESS, -easing_fine, easing_fine)
     surplus_fine = _missed_fine(problem, witness, np.zeros_like(easing_fine))
     return np.asarray(surplus_fine - surplus_fine.clip(least_fine, most_fine))
 
 
-def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
+def _shadow_price(problem: ExactProblem, result: pb.IntervalResult) -> IntArray:
     return scattered(len(problem.gate_min_w), result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
 
 
-def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
+def witness_fine(problem: ExactProblem, result: pb.IntervalResult) -> IntArray:
     """Return the witness in 2**-10 W: it equals the accepted quantities, except where the result lists other values."""
     accepted = accepted_w(problem, result)
     parts, first = [], 0
@@ -136,7 +155,7 @@ def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArr
     return np.concatenate([*parts, integers(result.link_witness_fine)])
 
 
-def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
+def _signed_displacement(problem: ExactProblem, result: pb.IntervalResult, hashed: IntArray) -> IntArray:
     """Return the displacement of each component's demand: kept, reversed or omitted, as the hub announced.
 
     A displacement may be impossible: for example, demand cannot rise if all supply is in use. Only then may the result
@@ -147,14 +166,13 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     sign = integers(result.balance_sign)
     valid = len(sign) == rows and bool((np.abs(sign) <= 1).all())
     expect(valid, HUB, "each component needs a balance sign of -1, 0 or 1")
-    hashed = problem.displacement_w[:rows]
     bounds = problem.lower_w.astype(np.float64), problem.upper_w.astype(np.float64)
     more, less = problem.balance.room(accepted_w(problem, result).astype(np.float64), *bounds)
     more, less = more + problem.unpublished_more_w, less + problem.unpublished_less_w
     wanted, other = np.where(hashed > 0, more, less), np.where(hashed > 0, less, more)
-    ample_w = 2 * ROOM_W / problem.magnification
+    ample_w = 2 * ROOM_W / magnification(problem.rules)
     roomy = ((sign < 1) & (wanted > ample_w)) | ((sign == 0) & (other > ample_w))
-    unjust = np.flatnonzero(roomy & ~_interdependent(problem, result) if roomy.any() else roomy)
+    unjust = np.flatnonzero(roomy & ~_interdependent(problem, result, hashed) if roomy.any() else roomy)
     if unjust.size:
         name = problem.row_names[int(unjust[0])]
         raise CertificateError(
@@ -163,7 +181,7 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     return hashed * sign
 
 
-def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
+def _interdependent(problem: ExactProblem, result: pb.IntervalResult, hashed: IntArray) -> BoolArray:
     """Return True for each component that may need help from others to balance its displaced demand.
 
     Links and converters make such help possible. Only a solver could check such a component. A component without links
@@ -176,34 +194,33 @@ def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> Boo
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))
     more, less = balance.room(accepted, lower, upper)
-    tight = np.where(problem.displacement_w[: balance.components] > 0, more, less) <= 2 * ROOM_W
+    tight = np.where(hashed > 0, more, less) <= 2 * ROOM_W
     return balance.linked & (any(result.imbalance_w) or bool(tight[balance.linked].any()))
 
 
-def _check_bounds(problem: DisplacedProblem, witness: IntArray) -> None:
+def _check_bounds(problem: ExactProblem, witness: IntArray) -> None:
     bad = np.flatnonzero((witness < problem.lower_w << 10) | (witness > problem.upper_w << 10))
     if bad.size:
         raise CertificateError("price rule", f"published step {bad[0]}", "its power in the witness is out of range")
 
 
-def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: IntArray) -> IntArray:
+def _missed_fine(problem: ExactProblem, witness: IntArray, displacement_w: IntArray) -> IntArray:
     """Return each component's surplus in the witness (supply - displaced demand), in 2**-10 W."""
     return problem.balance.exact_sums(witness) + ((problem.base_w - displacement_w) << 10)
 
 
-def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: BoolArray) -> None:
+def _raise_if_missed(problem: ExactProblem, missed_fine: IntArray, refused: BoolArray) -> None:
     for row in np.flatnonzero(refused)[:1]:
         reason = f"in the witness, supply differs from the displaced demand by {missed_fine[row] >> 10} magnified W"
         raise CertificateError("price rule", problem.row_names[int(row)], reason)
 
 
-def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray, tolerance_fine: int) -> None:
+def _check_gates(problem: ExactProblem, witness: IntArray, shadow: IntArray, tolerance_fine: int) -> None:
     """Check that the witness respects displaced limits, and that only binding limits have a shadow price."""
-    wider = np.abs(problem.displacement_w[len(problem.base_w) :])
     flow = problem.site_factors.exact_flows(witness) + problem.loading_fine
-    below = flow - ((problem.gate_min_w - wider) << 10)
-    above = ((problem.gate_max_w + wider) << 10) - flow
-    ceiling, tolerance = problem.line_violation_micro_per_mwh << PRICE_BITS, price_tolerance(shadow)
+    below = flow - (problem.gate_min_w << 10)
+    above = (problem.gate_max_w << 10) - flow
+    ceiling, tolerance = problem.rules.line_violation_micro_per_mwh << PRICE_BITS, price_tolerance(shadow)
     size, misses = np.abs(shadow), np.minimum(below, above) < -tolerance_fine
     slack = np.where(shadow > 0, below, above) > tolerance_fine
     for wrong, reason in (
@@ -217,7 +234,7 @@ def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray,
 
 
 def _check_reduced_costs(
-    problem: DisplacedProblem, witness: IntArray, energy: IntArray, shadow: IntArray, tolerance_fine: int
+    problem: ExactProblem, witness: IntArray, energy: IntArray, shadow: IntArray, tolerance_fine: int
 ) -> int:
     """Check that the witness is optimal at these prices. Return how many offer steps and links are not at a bound.
 
@@ -231,7 +248,7 @@ def _check_reduced_costs(
     low = witness <= (problem.lower_w << 10) + tolerance_fine
     high = witness >= (problem.upper_w << 10) - tolerance_fine
     wrong = np.flatnonzero((~high & (reduced < -tolerance)) | (~low & (reduced > tolerance)))
-    if problem.last_mw_rules and not wrong.size:
+    if problem.rules.prices_last_mw and not wrong.size:
         # All steps share the tolerance. Otherwise a few of them together could hide the easing.
         bound_fine = np.where(reduced > 0, problem.lower_w, problem.upper_w) << 10
         away_fine = np.where(np.abs(reduced) > tolerance, np.abs(witness - bound_fine), 0)
@@ -245,9 +262,9 @@ def _check_reduced_costs(
     return int(np.count_nonzero(~low & ~high))
 
 
-def _magnified(problem: DisplacedProblem, centre_w: IntArray) -> DisplacedProblem:
+def _magnified(problem: ExactProblem, centre_w: IntArray) -> ExactProblem:
     """Return the problem in which every bound and limit is `magnification` times as far from these quantities."""
-    times, centre_fine = problem.magnification, centre_w << 10
+    times, centre_fine = magnification(problem.rules), centre_w << 10
     if times == 1:
         return problem
 
@@ -264,58 +281,10 @@ def _magnified(problem: DisplacedProblem, centre_w: IntArray) -> DisplacedProble
         loading_fine=times * rest_fine - caused_fine,
         gate_min_w=seen(problem.gate_min_w - flow_w),
         gate_max_w=seen(problem.gate_max_w - flow_w),
-        magnification=1,
     )
 
 
-def magnified_witness_fine(displaced: DisplacedProblem, optimum: Optimum, centre_w: IntArray) -> IntArray:
+def magnified_witness_fine(problem: ExactProblem, optimum: WitnessedOptimum, centre_w: IntArray) -> IntArray:
     """Return the quantities of the displaced problem, magnified around the rounded ones."""
-    move_w = np.clip(optimum.witness_w, displaced.lower_w, displaced.upper_w) - centre_w
-    return (centre_w << 10) + to_fine(displaced.magnification * move_w)
-
-
-def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
-    """Adjust partly accepted offer steps and link flows by a few watts to bring the cost closer to the optimum.
-
-    Converters deliver fractions of a watt, so whole watts cannot exactly balance a component with converters. If each
-    quantity is rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments
-    that make these costs cancel out. If no better schedule is found, the function returns `rounded_w` unchanged.
-
-    The adjustments may leave a component with converters out of balance by up to `_MISS_W`. An imbalance that was
-    already larger may remain, but cannot grow. All other components stay balanced.
-    """
-    program, error_w = problem.program, rounded_w - optimum.quantity_w
-    balance, price = program.balance, program.price_micro_per_mwh / MICRO
-    excess = price @ error_w + optimum.energy_price @ problem.rest_w / MICRO
-    marginal = (program.lower_w < rounded_w) & (rounded_w < program.upper_w)
-    free = np.flatnonzero(marginal | ((np.arange(balance.columns) >= problem.step_count) & (rounded_w != 0)))
-    if abs(excess) <= _NEGLIGIBLE_MICRO_PER_H or not free.size:
-        return rounded_w
-    factors = problem.displaced.site_factors
-    of_free = factors.part(np.arange(len(factors.line)), factors.site[free])
-    rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), of_free])
-    missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
-    allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # Validators round each converter output to whole watts, which adds up to 0.5 W of error per output.
-    # The imbalance that they see is thus an integer, and they reject it if it reaches rounding_w + 1.
-    # To stay below that, we require: true imbalance + 0.5 * outputs <= rounding_w + 0.9.
-    outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
-    allowed_w[: balance.components] = np.minimum(
-        allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2
-    )
-    # The columns are moves up, moves down, and a bound on the difference in cost. The last row adds up all moves.
-    rows = np.vstack([rows, price[free], -price[free]])
-    bound = np.append(np.zeros_like(missed_w), [1, 1])[:, None]
-    effort = np.where(marginal[free], 1.0, _NEGLIGIBLE_MICRO_PER_H / 2)
-    room_w = np.append((program.upper_w - rounded_w)[free], (rounded_w - program.lower_w)[free])
-    moves = LinearProgram(
-        cost=np.concatenate([effort, effort, [1.0]]),
-        matrix=sp.csc_matrix(np.vstack([np.hstack([rows, -rows, bound]), np.append(np.ones_like(room_w), 0)])),
-        row_lower=np.append(-allowed_w - missed_w, [-excess, excess, 0]),
-        row_upper=np.append(allowed_w - missed_w, [np.inf, np.inf, _MOVES_W]),
-        column_lower=np.append(np.zeros_like(room_w), _NEGLIGIBLE_MICRO_PER_H),
-        column_upper=np.append(np.minimum(room_w, _MOVES_W), abs(excess)),
-    ).search_whole(len(room_w))
-    moved_w = rounded_w.copy()
-    moved_w[free] += 0 if moves is None else moves[: free.size] - moves[free.size :]
-    return moved_w
+    move_w = np.clip(optimum.witness_w, problem.lower_w, problem.upper_w) - centre_w
+    return (centre_w << 10) + to_fine(magnification(problem.rules) * move_w)
