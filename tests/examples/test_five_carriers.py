@@ -18,6 +18,7 @@ from gridaccord.studies.clearing.study import Settings, Study
 from gridaccord.studies.sweep import combinations
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import ROOT
+from tests.support.operations import operations
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
@@ -106,7 +107,7 @@ def test_a_store_of_the_case_plans_like_one_of_the_scenario(tmp_path: Path) -> N
     case = read_case(tmp_path)
     *_, tank, lake = market_of(WINTER.model_copy(update={"intervals": 2}), case).parameters.stores
     assert lake.store == replace(tank.store, name="storage-old_lake-9aa8f8b5")
-    assert Study(case, Settings()).has_stores
+    assert "stores" in Study(case, Settings()).further_columns
     (tmp_path / "stores.csv").write_text(rows.replace(",24", ",49"), encoding="utf-8")
     with pytest.raises(GridError, match="line 2: store old lake is not valid; initial and minimum energy must fit"):
         read_case(tmp_path)
@@ -138,5 +139,5 @@ def test_the_fuel_of_a_plant_counts_in_costs_and_in_their_bound() -> None:
         scenario = WINTER.model_copy(update={"intervals": 2, "chp_plants": (plant,)})
         day = run_day(scenario, combinations.Study(foresight=True), CASE)
         assert day.foresight is not None
-        costs.append((sum(one.operation.production_cost for one in day.intervals), day.foresight.cost))
+        costs.append((sum(one.production_cost for one in operations(day)), day.foresight.cost))
     assert [dear - cheap for cheap, dear in zip(*costs, strict=True)] == pytest.approx([200, 200], abs=0.01)

@@ -8,6 +8,7 @@ from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.studies.sweep import combinations
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import ROOT, hour
+from tests.support.operations import operations
 from tests.topology.pypsa.support import HOURS, WITHOUT_ADVICE, cost_of, network_at, optimum
 from topology.case_files import read_case
 from topology.errors import GridError
@@ -76,6 +77,6 @@ def test_stores_come_in_save_what_they_save_in_pypsa_and_go_out_again(tmp_path):
     assert case.warnings == write_pypsa(case, file) == ()
     scenario = Scenario(name="stores", case=file, devices=Devices(flexible_share=0))
     day = run_day(scenario, combinations.Study(foresight=False), case)
-    assert sum(one.operation.production_cost for one in day.intervals) == pytest.approx(best, rel=0.01)
+    assert sum(one.production_cost for one in operations(day)) == pytest.approx(best, rel=0.01)
     assert best < 0.9 * cost_of(case)
     assert optimum(network_at(file)) == pytest.approx(best)
