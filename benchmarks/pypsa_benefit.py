@@ -30,7 +30,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from gridaccord import Study
 from topology.arrays import FloatArray
 from topology.grid import follows_weather
-from topology.pypsa.reading import load_network
+from topology.pypsa.reading import pypsa_library
 
 TOLERANCE = 0.03
 BATTERY_H = 4
@@ -66,7 +66,7 @@ def battery(bus: str, size: str) -> Project:
 
 def solved_by_pypsa(path: Path, project: Project | None) -> Any:
     """Return the network after its optimization, with the capacities that GridAccord reads."""
-    network = load_network(path)
+    network = pypsa_library("").Network(path)
     if network.is_solved:
         network.optimize.fix_optimal_capacities()
     for components in network.components:

@@ -12,14 +12,14 @@ from pathlib import Path
 
 from gridaccord.scenario.cases import market_intervals
 from gridaccord.studies.clearing.study import Settings, Study
-from topology.pypsa.reading import case_of_network, load_network
+from topology.pypsa.reading import case_of_network, pypsa_library
 
 TOLERANCE = 1e-6
 
 
 def compare(path: Path) -> bool:
     """Print a row of the table, and return whether the costs agree."""
-    network = load_network(path)
+    network = pypsa_library("").Network(path)
     while not network.is_solved or any(
         one.static.filter(like="_extendable").any(axis=None) for one in network.components
     ):

@@ -41,7 +41,7 @@ from benchmarks.processes import ROOT
 from benchmarks.studies import first_hours, write_case
 from gridaccord.studies.sizing import choosing  # noqa: F401  Imports do not count.
 from topology.case_files import read_case
-from topology.pypsa.reading import load_network
+from topology.pypsa.reading import pypsa_library
 
 TOLERANCE = 1e-4
 CO2_PRICE = 80
@@ -85,7 +85,7 @@ def compare(name: str, network: Any) -> bool:
 
 
 def italy(path: Path, step_h: int, *, with_all: bool) -> Any:
-    network = load_network(path)
+    network = pypsa_library("").Network(path)
     series = {
         (table.name, key): frame.resample(f"{step_h}h").mean()
         for table in network.components
@@ -291,7 +291,7 @@ def main() -> None:
         raise SystemExit(not against(arguments.against, [str(arguments.files[0].resolve()), *options]))
     if arguments.part == "examples":
         print("| Network | PyPSA | GridAccord | Difference |\n|---|---|---|---|")
-        raise SystemExit(not all([compare(path.stem, load_network(path)) for path in arguments.files]))  # noqa: C419
+        raise SystemExit(not all([compare(path.stem, pypsa_library("").Network(path)) for path in arguments.files]))  # noqa: C419
     network = italy(arguments.files[0], arguments.step, with_all=arguments.all)
     if arguments.part == "pypsa":
         by_pypsa(network, arguments.years, arguments.method)

@@ -2,6 +2,7 @@
 
 The archive is NumPy's `.npz`. It has the arrays of the series, and a JSON document with all else. That document names
 each record's class and fields. So a new field needs a default, and a released class or field must keep its name.
+A stored field that its class no longer has is skipped.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 import zlib
 from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 from zipfile import BadZipFile
@@ -29,7 +31,6 @@ from topology.series import Actual, Series
 
 _FORMAT = Format("case", 2)
 """Format 1 is that of release 0.6.0. It has warnings as plain text, without their codes."""
-_GONE = ("keeps_low_ratings", "keeps_guessed_minimums", "scales_ratings", "drops_negative_resistance")
 _RECORDS = {name: kind for name, kind in vars(grid).items() if is_dataclass(kind) or hasattr(kind, "_fields")}
 _WRAPPERS: dict[str, Callable[[Any], object]] = {kind.__name__: kind for kind in (dict, list, set, frozenset, Use)}
 
@@ -62,14 +63,18 @@ def read_case_archive(path: Path) -> Case:
     return replace(case, warnings=case.diagnostics)
 
 
+@cache
+def _field_names(record: Any) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(record)) if is_dataclass(record) else tuple(record._fields)
+
+
 def _encoded(value: Any, arrays: list[FloatArray]) -> object:
     """Return JSON in which a list is a tuple, and an object has the name of a type as its only key."""
     kind = type(value).__name__
     if isinstance(value, Diagnostic):
         return {kind: value.record()}
     if kind in _RECORDS:
-        names = [field.name for field in fields(value)] if is_dataclass(value) else value._fields
-        return {kind: {name: _encoded(getattr(value, name), arrays) for name in names}}
+        return {kind: {name: _encoded(getattr(value, name), arrays) for name in _field_names(_RECORDS[kind])}}
     if isinstance(value, np.ndarray):
         arrays.append(value)
         return {"array": len(arrays) - 1}
@@ -91,5 +96,6 @@ def _decoded(value: Any, archive: Mapping[str, Any]) -> Any:
     if kind == Diagnostic.__name__:
         return restored(content)
     if kind in _RECORDS:
-        return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items() if name not in _GONE})
+        names = _field_names(_RECORDS[kind])
+        return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items() if name in names})
     return archive[f"arr_{content}"] if kind == "array" else _WRAPPERS[kind](_decoded(content, archive))

@@ -59,12 +59,7 @@ def read_case(
 
     `plan` chooses the elements of a PyPSA network that follow PyPSA's results (see `topology.pypsa.plan`).
     With `allow_unread`, a file is read even if something that changes active power cannot be.
-    `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
-    lines also have neither losses nor costs, and names in CSV files are not trimmed. `is_before_0_5` gives the case
-    of release 0.4, which lacks outage rates, pandapower's stores, controllers and options, and PyPSA's taps.
-    `is_before_0_6` gives that of release 0.5, whose CGMES lines lack their ratio and conductance.
-    That release also lacks loads that depend on the voltage, and the series of pandapower's controllers.
-    `has_other_series` says that a scenario's own series replace those of such controllers.
+    `has_other_series` says that a scenario's own series replace those of pandapower's controllers.
     `can_import` is for the grid of one region, whose units need not cover its demand.
     With `sizes`, the extendable elements of a PyPSA network become candidates.
     Raise GridError with the name of the file.
@@ -98,27 +93,18 @@ def _check_sizes(path: Path) -> None:
             raise GridError(str(file), "", problem, "save a smaller part of the grid, or a shorter time")
 
 
-def _read_case(
-    path: Path,
-    plan: Following,
-    has_other_series: bool,
-    sizes: ExtendableSizes,
-) -> Case:
+def _read_case(path: Path, plan: Following, has_other_series: bool, sizes: ExtendableSizes) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
-        case = case
         case = with_actual(case if with_own_series else with_series(case, folder), folder)
         case = with_commitment(case, folder)
         return with_unread_tables(with_reactive(case, folder), folder)
 
     readers: dict[str, Callable[[Path], Case]] = {
-        ".m": partial(read_matpower),
+        ".m": read_matpower,
         ".mat": read_matpower,
-        ".raw": partial(read_psse),
-        ".json": partial(
-            read_pandapower,
-            has_other_series=has_other_series,
-        ),
-        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes)),
+        ".raw": read_psse,
+        ".json": partial(read_pandapower, has_other_series=has_other_series),
+        **dict.fromkeys((".zip", ".xml"), read_cgmes),
     }
     if is_pglib_uc(path):
         return with_actual(read_pglib_uc(path), path.parent)
@@ -145,11 +131,8 @@ def _read_case(
     if _is_foreign(path) and source_folder(path):
         return completed(read_rts_gmlc(path), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
-        return completed(readers[".zip"](path), path)
-    ignored = (*(()), *(()))
-    ignored += ()
-    case = read_csv_folder(path, ignored=ignored)
-    return case
+        return completed(read_cgmes(path), path)
+    return read_csv_folder(path)
 
 
 def _is_foreign(folder: Path) -> bool:

@@ -457,13 +457,6 @@ MONITORED_WITHOUT_BASE_KV = Code(
     "a branch stays monitored, because its voltage level is unknown",
     "give its buses a base_kv",
 )
-NEGATIVE_RESISTANCE = Code(
-    "negative-resistance",
-    Kind.INEXACT_RESULT,
-    "before protocol version 6, a negative resistance counts as zero in the losses",
-    "start a new run",
-    _GRID,
-)
 LOSSES_WITHOUT_RESISTANCE = Code(
     "losses-without-resistance",
     Kind.SUSPECT_INPUT,

@@ -1017,8 +1017,6 @@ def _security(grid: Grid, outages: Sequence[NamedOutage], branches: Sequence[Bra
 def _resistance(grid: Grid, branch: Branch) -> int:
     """Return a branch's resistance. Pipes have none."""
     per_unit = branch.resistance_pu if grid.carrier_of[branch.from_bus] == ELECTRICITY else 0.0
-    if grid.drops_negative_resistance:
-        per_unit = max(per_unit, 0.0)
     resistance = round(ldexp(per_unit / (grid.base_mva * W_PER_MW), RESISTANCE_BITS))
     if abs(resistance) >= RESISTANCE_LIMIT:
         raise GridError(grid.name, branch.label, "its resistance would lose all of 256 W", "give it in per unit")

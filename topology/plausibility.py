@@ -129,7 +129,7 @@ def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
         yield codes.N_1_ONLY_BRANCHES.counted(problem, _unsecured(grid))
     monitored = monitored_branches(grid)
     yield codes.EMERGENCY_RATING_BELOW_NORMAL.counted(
-        "[branch has|branches have] an emergency rating that is below the normal one and " + ("is ignored"),
+        "[branch has|branches have] an emergency rating that is below the normal one and is ignored",
         [line.id for line in grid.branches if line.in_service and line.id in monitored and _falls_after_outage(line)],
     )
     if grid.monitoring.emergency_factor is None:
@@ -153,10 +153,6 @@ def _falls_after_outage(branch: Branch) -> bool:
 def _loss_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     if network.resistance is None:
         return
-    if grid.drops_negative_resistance:
-        negative = [branch.id for branch in grid.branches if branch.in_service and branch.resistance_pu < 0]
-        problem = "negative [resistance counts|resistances count] as zero"
-        yield codes.NEGATIVE_RESISTANCE.counted(problem, negative)
     if not network.resistance.any():
         problem = "[branch has|branches have] no resistance, so the grid has no losses"
         yield codes.LOSSES_WITHOUT_RESISTANCE.counted(problem, network.branch_ids)

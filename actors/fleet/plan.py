@@ -17,7 +17,6 @@ from functools import cached_property
 from typing import NamedTuple
 
 from actors.fleet.errors import FleetError
-from coordinator.commitment.model import Store
 from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -93,7 +92,7 @@ class PlannedStrategy:
 
     `unit` is the id of a unit or the name of a store. `code` is the module's source, or None for an installed module.
     The units of a `firm` share one object. With `prices_minimum`, the mark-up of an offer's first step also applies to
-    the unit's fixed power. Gateways, and runs before 0.6.0, offer that power at cost.
+    the unit's fixed power. Gateways offer that power at cost.
     """
 
     unit: str
@@ -144,7 +143,6 @@ class Course:
 
     `ramps_w` is the most by which its power rises and falls from one interval to the next, beginning at `before_w`.
     `ahead` has the true costs for which a strategy offers a day ahead, at the first interval of each day.
-    For a store in a run of release 0.4.0, `stores` has its limits, also at the first interval of each day.
     If a planned unit has a strategy, `running` has its true costs if it runs, without regard to its later schedule.
     """
 
@@ -152,7 +150,6 @@ class Course:
     ramps_w: tuple[int, int] | None = None
     before_w: int | None = None
     ahead: dict[int, tuple[tuple[Interval, Curve], ...]] = field(default_factory=dict)
-    stores: dict[int, Store] = field(default_factory=dict)
     running: dict[int, Curve] = field(default_factory=dict)
 
 
@@ -299,12 +296,6 @@ class Target(NamedTuple):
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
     unplanned_w: int = 0
-
-    def __repr__(self) -> str:
-        """Leave out the later fields if all are 0, so that the fleets of earlier runs keep their digests."""
-        later = self._fields.index("tolerance_w")
-        names = self._fields if any(self[later:]) else self._fields[:later]
-        return f"Target({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
 
 class Handover(NamedTuple):
@@ -484,11 +475,9 @@ class FleetPlan:
     strategy_forecasts: Mapping[str, Sequence[int]] = field(default_factory=dict)
     """The prices that the strategy of a resource may read, in micro-units per MWh for each interval."""
     rehearsed: Mapping[str, Sequence[Settled]] = field(default_factory=dict)
-    """The results of each resource with a strategy in its run's rehearsal, if any. Runs before 0.7.0 have no entry."""
-    has_anchors: bool = False
-    """True if stores state their expected prices as anchors. The chains of runs before 0.9.0 take none."""
+    """The results of each resource with a strategy in its run's rehearsal, if any."""
     has_losses: bool = False
-    """True if marginal stores offer their slack even if their targets state no tolerance, as in runs of 0.9.0."""
+    """True if marginal stores offer their slack even if their targets state no tolerance."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

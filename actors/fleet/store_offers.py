@@ -5,7 +5,7 @@ gets dearer the further it falls behind. Energy that the market needs later cost
 limit needs is not for sale, and energy that would spill is worth nothing. In a shortage that the plan expects, the
 store sells no more than planned.
 
-The expected price itself is the offer's anchor. Chains before `Rule.ANCHORS` get slivers of a few watts instead.
+The expected price itself is the offer's anchor.
 
 Inside this module, power is positive for charging, and a bid is the most that the store pays to charge one MWh.
 """
@@ -20,7 +20,6 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import PRICE_LIMIT_MICRO_PER_MWH, MarketRules, Step
 
 USUAL_RULES = MarketRules()
-_FOR_ANY_CHAIN = MarketRules(has_anchors=False)
 HELD_MICRO_PER_MWH = 1000
 """A resource that is held leaves its planned power only if the price differs from the planned one by this much."""
 ROUNDING_W = 24
@@ -51,11 +50,11 @@ def offer_from_target(
     target: Target,
     level: int,
     duration_s: int,
-    rules: MarketRules = _FOR_ANY_CHAIN,
+    rules: MarketRules = USUAL_RULES,
     *,
     has_losses: bool = False,
 ) -> Curve:
-    """Return the offer for an interval that begins at `level`. Without `rules`, it is valid on chains of any age."""
+    """Return the offer for an interval that begins at `level`."""
     least_w, bids = _bids(store, number, target, level, duration_s, rules, has_losses)
     limits = store.limits_in(number)
     solar_w = limits.solar_w
@@ -69,7 +68,7 @@ def offer_from_target(
     steps = tuple(Step(widths_w[price], price) for price in sorted(widths_w))
     curve = Curve(-least_w - sum(width_w for width_w, _ in bids) if fuel is None else least_w, steps)
     # A store that cannot move, such as a car on the road, has nothing to regret at any price.
-    if not (rules.has_anchors and (limits.charge_w or limits.discharge_w)):
+    if not (limits.charge_w or limits.discharge_w):
         return curve
     highest = PRICE_LIMIT_MICRO_PER_MWH - 1
     anchor = target.price_micro_per_mwh
@@ -173,12 +172,11 @@ def _bids(
             beyond_w = max(min(abs(planned_w) // _PLANNED_PER_BEYOND, most_beyond_w), _LEAST_BEYOND_W)
             overshoot_w = max(planned_w - full_w, empty_w - planned_w)
             beyond_w += min(max(overshoot_w - _LEAST_BEYOND_W, 0), drift_w(limits.discharge_w))
-            corrected_w = _towards_w(planned_w, aimed_w) if rules.has_anchors else aimed_w
-            planned_w = min(max(corrected_w, -limits.discharge_w), limits.charge_w)
+            planned_w = min(max(_towards_w(planned_w, aimed_w), -limits.discharge_w), limits.charge_w)
         aimed_w = planned_w
-    # With an anchor, a store passes a limit of its level only as far as its rounded plan does.
-    above_w = min(max(planned_w - full_w, 0), beyond_w) if rules.has_anchors else beyond_w
-    below_w = min(max(empty_w - planned_w, 0), beyond_w) if rules.has_anchors else beyond_w
+    # A store passes a limit of its level only as far as its rounded plan does.
+    above_w = min(max(planned_w - full_w, 0), beyond_w)
+    below_w = min(max(empty_w - planned_w, 0), beyond_w)
     room_w = max(full_w + above_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
     if plans_to_spill(store, number, target):
         # Spilling the inflow makes room for power from the grid.
@@ -187,7 +185,9 @@ def _bids(
     if 0 < needed_w <= _SLIVER_W and not aimed_w:
         needed_w = 0
     if expected > rules.price_cap_micro_per_mwh and store.fuel_micro_per_mwh is None:
-        needed_w = max(needed_w, _held_in_shortage_w(uncorrected_w, aimed_w, limits.discharge_w, rules))
+        # The plan keeps energy although demand is shed. No price could say that.
+        is_ahead = uncorrected_w - aimed_w > _tolerance_w(limits.discharge_w)
+        needed_w = max(needed_w, aimed_w if is_ahead else uncorrected_w)
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
     most_w = max(min(room_w, limits.charge_w), least_w)
     reserved_w = reaching(target.reserved_level) - (beyond_w or _LEAST_BEYOND_W)
@@ -207,7 +207,7 @@ def _bids(
         # A store that charges just what its owner needs buys no more to fill a limit.
         is_marginal = False
         planned_w = min(planned_w, aimed_w)
-    if is_on_plan and rules.has_anchors and not (is_marginal and target.tolerance_w):
+    if is_on_plan and not (is_marginal and target.tolerance_w):
         # The grain spares a step of a few watts, so beside the plan, such a step would set the price.
         near_w = beyond_w + min(max(limits.charge_w, limits.discharge_w) // _POWER_PER_NEAR, ROUNDING_W)
         at_w = min(max(planned_w, least_w), most_w)
@@ -273,16 +273,6 @@ def _bids(
 def _towards_w(planned_w: int, aimed_w: int) -> int:
     """Return the planned power, a watt nearer to the planned level. A faster correction would not fit the grain."""
     return planned_w + (aimed_w > planned_w + 1) - (aimed_w < planned_w - 1)
-
-
-def _held_in_shortage_w(planned_w: int, aimed_w: int, discharge_w: int, rules: MarketRules) -> int:
-    """Return the least charging power if the plan keeps energy although demand is shed. No price could say that.
-
-    Without an anchor, a marginal store keeps a little more, so that rounding cannot lower the price to the cap.
-    """
-    if planned_w - aimed_w > _tolerance_w(discharge_w):
-        return aimed_w
-    return planned_w + _LEAST_BEYOND_W if -discharge_w < planned_w < 0 and not rules.has_anchors else planned_w
 
 
 def _tolerance_w(discharge_w: int) -> int:

@@ -2,6 +2,7 @@
 
 examples   the examples that come with the package
 files      reads cases, scenarios and the tables of runs
+run_start  continues a run, or begins it again under other versions
 run_parts  runs the parts of a long run as tasks
 running    runs a scenario to a verified report
 sweep_runs  makes the runs of a sweep with chains

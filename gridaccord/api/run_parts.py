@@ -41,7 +41,7 @@ from gridaccord.scenario.scenario import HeldCase, Scenario
 from gridaccord.studies import resuming
 from gridaccord.studies.parts.inputs import sent_case
 from gridaccord.studies.parts.seams import due_parts
-from gridaccord.studies.resuming import FolderKind, Start, how_to_start, set_aside
+from gridaccord.studies.resuming import FolderKind, how_to_start
 from gridaccord.studies.sweep.chains import RunFiles, RunInputs, Workspace, named_files, store_files
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import Crash, TaskPool
@@ -83,7 +83,8 @@ def run_in_parts(
 ) -> Verification:
     """Complete the folder of a run in parts, with its report. Raises the errors of a run and of its `TaskPool`."""
     inputs = scenario.identity | {"--ac": ac}
-    start = _how_to_start(folder.path / PARTS, inputs) if tasks.resume else Start.NEW
+    if tasks.resume and (folder.path / PARTS).is_dir():
+        _check_inputs(folder.path / PARTS, inputs)
     with TaskPool(tasks.address, tasks.workers, tasks.say) as pool:
         guessed_plans = None if pool.is_in_process else partial(_guessed_plans, scenario, pool, tasks.say)
         planned = plan_run(scenario, folder, tasks.resume, partial(_planning, tasks.say), guessed_plans)
@@ -91,8 +92,6 @@ def run_in_parts(
         for diagnostic in diagnostics:
             warn(diagnostic)
         scenario.strictness.check(diagnostics)
-        if start is Start.AGAIN:
-            set_aside(folder.path / PARTS, _KIND, tasks.say)
         _store_origin(folder.path / PARTS, inputs)
         parts = _studied(planned, tasks.say)
         folder.write_manifest(scenario, RUNNING, parts=len(parts))
@@ -101,11 +100,13 @@ def run_in_parts(
     return report_of_parts(folder.path, verifications, tasks.say)[0]
 
 
-def _how_to_start(parts_folder: Path, inputs: Mapping[str, object]) -> Start:
+def _check_inputs(parts_folder: Path, inputs: Mapping[str, object]) -> None:
+    """Raise ConfigurationError if the stored parts had other inputs. Their versions are those of the whole run."""
+
     def read_origin() -> resuming.Origin:
         return resuming.Origin(**_FORMAT.read_json(parts_folder / _KIND.manifest))
 
-    return how_to_start(parts_folder, _KIND, inputs, read_origin, resume=True) if parts_folder.is_dir() else Start.NEW
+    how_to_start(parts_folder, _KIND, inputs, read_origin, resume=True)
 
 
 def _store_origin(parts_folder: Path, inputs: Mapping[str, object]) -> None:

@@ -143,6 +143,7 @@ def run(
     """Run a scenario from offers to payments, verify the result, and write tables and a report.
 
     `output` is a new folder, by default one in `results/`. With `resume`, the run in that folder continues.
+    If other versions began it, it moves to `earlier/`, and begins again.
     `in_process` runs without Ray, as `cluster.network: simulated` always does. A failed check raises no error: look at
     `verified` of the result. `ac` adds the AC check to the tables and the report.
 
@@ -159,12 +160,11 @@ def run(
         raise ConfigurationError(f"`address` and `workers` are for the parts of a run; {remedy}")
     # These imports take seconds, and an error in the scenario should not wait for them.
     require_posix()
+    from gridaccord.api.run_start import ready_to_resume
     from gridaccord.report.command import create_report
     from gridaccord.runs.results.checks.ac import check_ac_inputs
     from gridaccord.runs.results.checks.audits import Auditors
-    from gridaccord.runs.runner.first_release import EARLIER, begin_again, is_of_first_release
-    from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
-    from gridaccord.runs.workers import IN_THIS_PROCESS
+    from gridaccord.runs.runner.run_folder import RunFolder
 
     if ac:
         check_ac_inputs(given.held_case or given.case)
@@ -180,16 +180,11 @@ def run(
     member = folder.home(first_organizations(given.organizations, given.committee)[-1]) if given.committee else None
     with locked_folder(folder.path, create=not resume), ExitStack() as stack:
         auditors = stack.enter_context(closing(Auditors(in_process=is_simulated)))
-        processes = IN_THIS_PROCESS
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
-        is_old = resume and is_of_first_release(folder, given)
-        if not is_old or folder.manifest().get("state") != COMPLETE:
-            if is_old:
-                listener.say(f"ledgers of format 2 cannot grow: they move to {EARLIER}/, and all intervals run again")
-                begin_again(folder, given)
-            backend, processes = stack.enter_context(_backend(given, folder, in_process, listener))
-            _run_intervals(given, folder, resume, backend, processes, listener, auditors)
+        given = ready_to_resume(folder, given, listener.say) if resume else given
+        backend, processes = stack.enter_context(_backend(given, folder, in_process, listener))
+        _run_intervals(given, folder, resume, backend, processes, listener, auditors)
         verification, _ = create_report(folder.path, listener.say, ac, auditors, processes, member)
         return _result(given, folder, verification, listener, member)
 
@@ -199,6 +194,7 @@ def _run_in_parts(
 ) -> RunResult:
     from actors.cluster.connection import OWN_CLUSTER
     from gridaccord.api.run_parts import run_in_parts
+    from gridaccord.api.run_start import ready_to_resume
     from gridaccord.runs.runner.seams import check_part_keys
 
     check_part_keys(scenario)
@@ -208,6 +204,7 @@ def _run_in_parts(
     tasks = tasks._replace(address=OWN_CLUSTER, workers=1) if in_process else tasks
     with locked_folder(folder.path, create=not tasks.resume):
         listener.say(f"{scenario.name}: {'continuing' if tasks.resume else 'planning'} the parts in {folder.path}")
+        scenario = ready_to_resume(folder, scenario, listener.say) if tasks.resume else scenario
         verification = run_in_parts(scenario, folder, tasks, _trade_part, partial(_warn, listener), ac)
         return _result(scenario, folder, verification, listener)
 

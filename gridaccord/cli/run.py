@@ -96,8 +96,8 @@ def run(
 
 
 def _commitment_note(scenario: Scenario, folder: RunFolder) -> str:
-    """Return the text that tells users which units run. Earlier releases relaxed the minimums of every run."""
-    return COMMITTED if scenario.commitment else commitment_note(bool(folder.manifest().get("relaxed_minimum", True)))
+    """Return the text that tells users which units run."""
+    return COMMITTED if scenario.commitment else commitment_note(bool(folder.manifest().get("relaxed_minimum")))
 
 
 def _show(result: running.RunResult, as_json: bool, commitment: str, printed: Collection[Diagnostic]) -> None:

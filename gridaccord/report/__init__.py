@@ -28,6 +28,7 @@ study      the data for the same page, from the folder of a study
 plot       the payments of contracts as an SVG file
 day_tasks  verifies the days of a long run as Ray tasks
 parts      joins the verdicts and tables of a run's parts
+kept_tables  keeps the stored tables of a run of another release
 command    the command `gridaccord report`
 compare/   the results of several runs, side by side
 """

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
@@ -29,6 +30,7 @@ from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.incidents import read_diagnostics, write_warnings
+from gridaccord.report.kept_tables import has_final_tables, tables_kept
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.report.parts import join_parts
@@ -175,7 +177,7 @@ def create_report(
     """Verify a run, and write its tables and its page. `ac` adds the AC check. Raises RunError.
 
     Return the verification, and the number of rows of each table. `auditors` may have followed the run.
-    The hubs in the folder of a `member` are audited too.
+    The hubs in the folder of a `member` are audited too. A run of another release keeps its stored tables.
     """
     if (run / PARTS).is_dir():
         parts = [create_report(part.path, show_progress, ac, auditors)[0] for part in _finished_parts(RunFolder(run))]
@@ -183,20 +185,22 @@ def create_report(
     show_progress(f"reading the ledgers of {run}, and verifying them")
     examined = examine_run(run, workers, auditors, member)
     record = examined.record
-    counts = write_record(record, examined.rows)
-    verification = verify_record(record, auditors, DayTasks(show_progress, workers), examined)
-    counts |= write_verification(run, verification)
-    counts |= write_warnings(record, verification)
-    try:
-        counts |= write_security_check(record)
-        if ac:
-            counts |= write_ac_check(record, show_progress)
-    finally:
-        # The rest needs only the tables, and can use the memory of the history.
-        del record, examined
-        forget_decoded()
-        counts |= write_performance(run)
-        _write_page(run, verification)
+    is_building = not has_final_tables(run, len(record.hub.ended))
+    with ExitStack() as afterwards, tables_kept(run) as counts:
+        counts |= write_record(record, examined.rows) if is_building else {}
+        verification = verify_record(record, auditors, DayTasks(show_progress, workers), examined)
+        counts |= write_verification(run, verification)
+        counts |= write_warnings(record, verification) if is_building else {}
+        afterwards.callback(_write_page, run, verification)
+        try:
+            counts |= write_security_check(record) if is_building else {}
+            if ac:
+                counts |= write_ac_check(record, show_progress)
+        finally:
+            # The rest needs only the tables, and can use the memory of the history.
+            del record, examined
+            forget_decoded()
+            counts |= write_performance(run) if is_building else {}
     return verification, counts
 
 
@@ -214,7 +218,9 @@ def report_of_parts(
 ) -> tuple[Verification, dict[str, int]]:
     """Do the same as `create_report` for a run whose parts have their reports."""
     show_progress(f"verifying the seams, and joining {count_of(len(parts), '[part|parts]')}")
-    verification, counts = join_parts(run, parts)
+    with tables_kept(run) as counts:
+        verification, joined = join_parts(run, parts)
+        counts |= joined
     _write_page(run, verification)
     return verification, counts
 

@@ -16,7 +16,6 @@ from actors.fleet.storage import UNITS_PER_WH
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import in_force
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from gridaccord.figures.estimates import stored_value_warnings
@@ -72,15 +71,11 @@ from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
 _NO_OFFER = Curve(0, ())
-_VERSION_OF_0_6 = 5
-_VERSION_OF_0_10 = 9
-_KINDS_OF_0_5 = ("shed", "missing", "minimum", "ramp", "minimum_time", "overload", "price_cap", "price_floor")
-"""A run of an earlier release gets no other kinds of rows than these."""
 _KINDS_WITHOUT_ROWS = (
     *("inside_limit", "unplanned_charging", "rounding", "both_ways"),
     *("exported_uplift", "island_uplift", "feeder_stores", "group_surplus"),
 )
-"""These are only diagnostics, so that the table `warnings` of a stored run keeps its rows."""
+"""These are only diagnostics, and get no rows in the table `warnings`."""
 _CODE_OF_ROW = {kind.name.lower(): kind.code for kind in Kind} | {
     "unsecured": INJECTION_OUTAGE_NOT_SECURED,
     "community": COMMUNITY_REMAINDER,
@@ -102,9 +97,7 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     is_calm = not (is_priced or has_feeders or has_nameplates(run)) and not _notices(record, limits, None, {})
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
     notices += [notice for region in record.regions for notice in contract_notices(region)]
-    if not any(in_force(region.view, _VERSION_OF_0_6) for region in record.regions):
-        notices = [notice for notice in notices if notice.kind in _KINDS_OF_0_5]
-    elif starts_s := [ended.interval.start_s for ended in record.hub.ended]:
+    if starts_s := [ended.interval.start_s for ended in record.hub.ended]:
         notices += (
             Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), text) for text in unsecured_outages(run)
         )
@@ -198,8 +191,6 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
     payments = RunPayments(record.upper if isinstance(record, WholeRecord) else record)
     security = RunSecurity.of(record) if monitor.roster.nameplates_mva else None
     known_lines = _lines_in_service(record)
-    # A run of an earlier release keeps the diagnostics that it had.
-    is_current = any(in_force(region.view, _VERSION_OF_0_10) for region in record.regions)
     for number, ended in enumerate(record.hub.ended):
         interval = ended.interval
         levels_mwh |= changed_mwh[number]
@@ -242,8 +233,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
             prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
             monitor.check_day_ahead_prices(cleared, prices, market)
         payments.note(monitor, cleared, interval)
-        if is_current:
-            payments.note_shares(monitor, cleared, interval)
+        payments.note_shares(monitor, cleared, interval)
         if market:
             note_store_prices(monitor, cleared, market)
         signed = [region.schedules[interval] for region in then.regions]

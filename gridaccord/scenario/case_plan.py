@@ -181,8 +181,7 @@ def plans_of_case(
                 for name, bus in told.items()
                 if region_of_site[bus] == region and bus in parameters.strategy_forecast
             },
-            has_anchors=parameters.rules.has_anchors and not all(store.is_price_taker for store in own),
-            has_losses=case.grid.losses and parameters.rules.curves_losses and bool(own),
+            has_losses=case.grid.losses and bool(own),
         )
     return plans
 

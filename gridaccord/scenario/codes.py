@@ -172,13 +172,6 @@ DAY_AHEAD_LOSS_PRICE = Code(
     "allow for this error in day-ahead prices and positions",
     MARKET,
 )
-STORE_OUTSIDE_PLAN = Code(
-    "store-outside-plan",
-    Kind.INEXACT_RESULT,
-    "a plan takes the power of some stores as given, so these stores cannot save a start or ease a ramp",
-    "raise the protocol version to 7, or begin a new run",
-    MARKET,
-)
 STORE_STRATEGY_OUTSIDE_PLAN = Code(
     "store-strategy-outside-plan",
     Kind.EVENT,

@@ -21,7 +21,6 @@ from topology.series import DISCOUNT, STORE_HOURS, WEIGHT, Key, Series
 from topology.varying import QUANTITIES, of_network, varied_grid
 
 _MOST_PARTS = 1440
-_CONSTANT_FOR_STORES = ("max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h")
 
 
 def without_series(case: Case, ignored: Collection[str]) -> Case:
@@ -83,13 +82,6 @@ def check_devices(case: Case, source: str) -> None:
         if unit.in_service and unit.bus not in case.grid.bus_position and (unit.min_mw < 0 or unit.id in reversing):
             problem = f"converter {unit.id} can run backwards, which chains do not support"
             raise ConfigurationError(f"{source}: {problem}; declare a converter for each direction")
-
-
-def check_store_series(case: Case, source: str, price_takers: Container[str]) -> None:
-    """Raise ConfigurationError if a series changes what the stores with these ids cannot plan with."""
-    for key in case.table.columns:
-        if key[0] in _CONSTANT_FOR_STORES and key[1] in price_takers:
-            raise _refusal(source, key, "a store with a strategy needs one value", "make it constant")
 
 
 def switches_between_regions(grid: Grid, region_of_site: Mapping[str, str]) -> dict[Key, Branch | ControllableLink]:

@@ -122,7 +122,7 @@ def market_of(
         case = with_batteries_as_stores(case)
     else:
         case = with_batteries_for_one_hour(case)
-    if scenario.voltage and not (keeps_saved(scenario, case)):
+    if scenario.voltage and not keeps_saved(scenario, case):
         case = with_free_inverters(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, bool(scenario.voltage), monitoring_of(scenario))
@@ -148,22 +148,18 @@ def market_of(
         market = replace(market, ahead=ahead, forced_outages=outages, notes=(*market.notes, *notes))
     else:
         market = with_feeder_forecasts(of_intervals(scenario, case, intervals))
-        # Scenarios without this key keep the exact plan of earlier releases.
         market = with_lone_planners(market) if scenario.feeders else market
     if scenario.commitment and (sites := market.upper.feeder_sites):
         unfollowed = feeder_rule_warnings(stated, sites, market.parameters.stores, buys_reserve=scenario.day_ahead)
         market = replace(market, notes=(*market.notes, *unfollowed))
     if is_moved:
         market = with_case_times(market, given_series)
-    (site.store for site in market.parameters.stores)
-    alone = set[str]()
-    market = market.with_price_takers(alone)
     market = market.during(range(*choices.part)) if choices and choices.part else market
     if not with_plans:
         return market
     market = market if choices else market.focused()
     market = market.briefed(choices.strategy_forecast if choices else None)
-    return market.with_fleets(market.parameters.stores)
+    return market.with_fleets()
 
 
 def _buses_without_guess(scenario: Scenario, case: Case) -> frozenset[str]:
@@ -247,8 +243,8 @@ def _market(
     outages = announced_outages(case.grid, upper_sites, intervals, scenario.shown_case) if on_chains else ()
     clock = _clock(scenario, case, intervals)
     parameters = replace(
-        fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=True),
-        rules=replace(checked_rules(scenario, case, on_chains), has_anchors=True, has_curved_losses=True),
+        fleet_parameters(scenario, case, intervals, network, clock),
+        rules=checked_rules(scenario, case, on_chains),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,
@@ -270,11 +266,7 @@ def _market(
         notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)
     for key, store in scenario.stores.items():
         notes += tuple(doubt.at(key) for doubt in doubts_about(store, clock))
-    planning = Planning(
-        scenario.commitment,
-        scenario.look_ahead_h,
-        Effort(scenario.plan_gap, scenario.plan_nodes),
-    )
+    planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
     ends_s = (intervals[0].start_s, intervals[-1].end_s) if case.cycle_values else ()
     return ScenarioMarket(
         case,
@@ -375,13 +367,11 @@ def fleet_parameters(
     intervals: Sequence[MarketInterval],
     network: DcNetwork,
     clock: Clock | None = None,
-    *,
-    prices_minimum: bool = True,
 ) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
     lying, late = _meter_faults(scenario, intervals)
     strategies = {
-        unit: replace(given.class_for(unit), firm=given.units if given.firm else (), prices_minimum=prices_minimum)
+        unit: replace(given.class_for(unit), firm=given.units if given.firm else (), prices_minimum=True)
         for given in scenario.strategies
         for unit in given.units
     }

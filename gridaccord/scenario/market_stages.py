@@ -66,7 +66,7 @@ class DayPlanner:
         seam_s = market.planning.warm_up_until_s
         left_at = {seam_s: market.planning.left[0]} if seam_s is not None and market.planning.left else {}
         days = planning.planned_days(*inputs, say, seams_s, done, as_offered, left_at, known)
-        return (self._with_given_stores(day) for day in days)
+        return (self._with_steered_stores(day) for day in days)
 
     def guessed_days(
         self, first: int, inputs: Sequence[Mapping[str, RegionDay]], last: PlannedDay | None, known: Container[str]
@@ -108,11 +108,10 @@ class DayPlanner:
         if sites := market.upper.feeder_sites:
             offers = (market.offers_and_bids(number, newer) for number in horizon)
             day = replace(day, in_feeders=[[offer for offer in own if offer.bus in sites] for own in offers])
-        return self._with_given_stores(replace(day, trial=trial))
+        return self._with_steered_stores(replace(day, trial=trial))
 
-    def _with_given_stores(self, day: PlannedDay) -> PlannedDay:
-        outlook = self.market.outlook()
-        return replace(day, given_stores=outlook.unrecordable, steered_stores=tuple(sorted(outlook.steered)))
+    def _with_steered_stores(self, day: PlannedDay) -> PlannedDay:
+        return replace(day, steered_stores=tuple(sorted(self.market.outlook().steered)))
 
     def updated(self, numbers: range, update: Update, levels: Mapping[str, int]) -> NewerForecast:
         """Return a newer forecast of these intervals, given the real `levels` as they begin."""

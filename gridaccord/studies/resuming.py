@@ -1,4 +1,4 @@
-"""Decides how a study, a sweep, a search for sizes or samples of adequacy start in their folder.
+"""Decides how a run, a study, a sweep, a search for sizes or samples of adequacy start in their folder.
 
 Results never mix other inputs or other versions of the code, and are never overwritten. So other inputs are refused,
 and other versions begin again, and keep the old results in `earlier/1/`, `earlier/2/`, and so on.
@@ -64,26 +64,27 @@ def how_to_start(
     origin = read_origin() if (folder / kind.manifest).is_file() else None
     if origin is None:
         raise kind.error(f"{folder}: this folder has no {kind.name}; give a new folder, or the one to resume")
-    before = origin.inputs
+    before = json.loads(json_text(dict(origin.inputs)))
     now = json.loads(json_text(dict(inputs)))
-    # The pace of chains changes no result in memory.
+    # The pace of chains changes no result in memory. A run that continues checks it by itself.
     if changed := [key for key in {**before, **now} if key not in PACE_KEYS and before.get(key) != now.get(key)]:
         problem = f"its {kind.name} began with other values of {', '.join(changed)}"
         raise kind.error(f"{folder}: {problem}; restore them, or give a new folder")
     return Start.CONTINUE if origin.versions == code_versions() else Start.AGAIN
 
 
-def set_aside(folder: Path, kind: FolderKind, say: Callable[[str], None]) -> None:
+def set_aside(folder: Path, kind: FolderKind, say: Callable[[str], None]) -> Path:
     """Move the results of other versions into a subfolder, so that they are neither lost nor mixed with new ones.
 
-    The manifest moves last, so a repetition completes a move that was interrupted.
+    Return that subfolder. The manifest moves last, so a repetition completes a move that was interrupted.
     """
     numbered = (folder / _EARLIER / str(number) for number in count(1))
     target = next(path for path in numbered if not (path / kind.manifest).exists())
     target.mkdir(parents=True, exist_ok=True)
-    for entry in sorted(_results(folder, kind, kind.lasting), key=lambda entry: entry.name == kind.manifest):
+    for entry in sorted(_results(folder, kind, kind.lasting), key=lambda entry: (entry.name == kind.manifest, entry)):
         entry.rename(target / entry.name)
     say(f"other versions of GridAccord or its libraries began {folder}, so it begins again; {target} has their results")
+    return target
 
 
 def _results(folder: Path, kind: FolderKind, left_out: tuple[str, ...]) -> list[Path]:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from actors.cluster.sources import code_versions
 from gridaccord.locking import locked_folder
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
@@ -97,15 +97,8 @@ def test_an_error_names_the_missing_manifest(tmp_path: Path) -> None:
         RunFolder(tmp_path).has_chains(SCENARIO)
 
 
-@pytest.mark.parametrize(("state", "releases"), [("running", ["0.1.0", "0.4.0+other", release()]), ("complete", None)])
-def test_each_release_that_works_on_a_run_is_recorded(tmp_path, monkeypatch, state, releases):
+def test_a_run_states_the_versions_that_began_it(tmp_path):
     run = new_run(tmp_path)
-    assert (run.manifest()["gridaccord"], run.manifest()["releases"]) == (release(), [release()])
-    (run.path / "manifest.json").write_text(json.dumps({"gridaccord": "0.1.0", "state": state}))
-    if state == "running":
-        with monkeypatch.context() as other:
-            other.setattr("gridaccord.runs.runner.run_folder.release", lambda: "0.4.0+other")
-            run.save_interval(0, {}, {})
     run.complete(SCENARIO)
-    assert run.manifest().get("releases") == releases
-    assert run.manifest()["gridaccord"] == (release() if releases else "0.1.0")
+    assert (run.manifest()["releases"], run.versions()) == ([release()], code_versions())
+    assert not run.is_of_other_release()

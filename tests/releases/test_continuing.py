@@ -1,18 +1,15 @@
-"""The runs and consortia of the releases give the same results, and go on with today's nodes."""
+"""The runs of the releases give the same results, and their consortia go on with today's nodes."""
 
 import asyncio
 import json
 import shutil
 import time
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pyarrow.parquet as pq
 import pytest
 
-from coordinator.consensus.journal import ERA_VIEWS
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.ledger.storage.store import Store
 from coordinator.node.chain.writer import Writer
 from coordinator.node.setup.home import Home
 from gridaccord import read_case
@@ -21,7 +18,6 @@ from gridaccord.ledgers.run_ledgers import read_ledger
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.market_day import run_day
-from gridaccord_base.release import release
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
@@ -62,8 +58,8 @@ def assert_same(stored, today):
 @pytest.fixture(scope="session")
 def keys_without_files():
     """This command reads no file of a release, so one call serves all releases."""
-    command = "simulate --seeds 1"
-    return {command: printed_keys(command)}
+    commands = ("simulate --seeds 1", "simulate-faults --seeds 1")
+    return dict.fromkeys(commands, printed_keys(commands[1]))
 
 
 def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_release, keys_without_files):
@@ -100,67 +96,6 @@ def test_a_sweep_computes_the_same_prices(each_release):
 
 def test_a_released_proof_verifies(continuable):
     assert gridaccord("verify", "proof.json").out.startswith(read_json("proof.json")["statement"])
-
-
-def resume(folder, scenario="run"):
-    return gridaccord("run", f"inputs/{scenario}.yaml", "--resume", "-o", folder, "--in-process", "--json").json
-
-
-def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
-    equip(continuable / "interrupted/consortium")
-    Path("interrupted/logs").mkdir(exist_ok=True)
-    printed, released = resume("interrupted"), read_json("printed.json")["run"]
-    assert keys(printed) >= keys(released)
-    assert printed["verified"]
-    earlier = read_json("run/manifest.json")["gridaccord"]
-    assert read_json("interrupted/manifest.json")["releases"] == [earlier, release()]
-    compared = gridaccord("compare", "run", "interrupted").err
-    assert f"interrupted was made by GridAccord {earlier} and then {release()}, but run by {earlier}" in compared
-    stored = tables("run")
-    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
-
-
-def test_recovered_chains_go_on_to_the_same_amounts(since_0_5):
-    equip(since_0_5 / "recovered/consortium")
-    Path("recovered/logs").mkdir(exist_ok=True)
-    ledgers = list(Path("recovered/consortium/delta/chains").glob("*/ledger.sqlite"))
-    assert len(ledgers) == 3
-    for ledger in ledgers:
-        with Store.open(ledger, read_only=True) as store:
-            assert store.certificate(store.state.header.height).view > ERA_VIEWS
-    assert read_json("recovered/progress.json")["next_interval"] == 3
-    assert resume("recovered")["verified"]
-    stored = tables("run")
-    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("recovered"))
-
-
-@pytest.mark.parametrize("scenario", ["plain", "commitment", "day_ahead"])
-def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
-    assert_resumes_alike(since_0_4, scenario)
-
-
-def test_a_run_with_committees_resumes_under_its_own_rules(since_0_8):
-    assert_resumes_alike(since_0_8, "committees")
-
-
-def test_a_run_with_bidding_feeders_resumes_under_its_own_rules(since_0_9):
-    simulated_now = datetime(2000, 1, 1, tzinfo=UTC)
-    equip(since_0_9 / "feeders/consortium", ("alpha", "dunes-operator", "village-operator"), simulated_now)
-    Path("feeders/logs").mkdir(exist_ok=True)
-    assert resume("feeders", "feeders")["verified"]
-    stored = tables("finished/feeders")
-    compared = ("prices", "dispatch", "bidding_feeders", "contracts")
-    assert_same({name: stored[name] for name in compared}, tables("feeders"))
-
-
-def assert_resumes_alike(folder, scenario):
-    equip(folder / scenario / "consortium")
-    Path(scenario, "logs").mkdir(exist_ok=True)
-    assert resume(scenario, scenario)["verified"]
-    stored = tables(f"finished/{scenario}")
-    assert scenario == "plain" or max(stored["side_payments"]["amount_micro"]) > 0
-    compared = ("forecasts", "commitment", "positions", "prices", "dispatch", "side_payments")
-    assert_same({name: stored[name] for name in compared if name in stored}, tables(scenario))
 
 
 def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4, shared_upgrades):
@@ -216,16 +151,6 @@ def test_an_invoice_folder_takes_new_tariffs_without_a_needless_credit_note(sinc
     cancelled = invoice(folder, "2025-06").json["credit_notes"]
     assert [(note["customer"], note["estimated"]) for note in cancelled] == [("C3", True)]
     assert_books_add_up(folder)
-
-
-def test_a_run_of_format_2_resumes_and_keeps_its_ledgers(format_2):
-    before = set(contents("run/consortium").values())
-    assert "another scenario" in gridaccord("run", "inputs/swept.yaml", "--resume", "-o", "run", "--in-process").err
-    assert "format 2" in str(resume("run")["unchecked"])
-    Path("run/manifest.json").write_text(json.dumps({**read_json("run/manifest.json"), "state": "running"}))
-    assert "format 2" not in str(resume("run")["unchecked"])
-    assert set(contents("run/earlier/consortium").values()) == before
-    assert gridaccord("report", "run/earlier", "--json").json["verified"]
 
 
 def serve(home):

@@ -50,18 +50,24 @@ def test_a_new_field_counts_only_where_it_is_set():
 
 
 @pytest.mark.slow
-def test_a_released_run_is_recognized_with_its_fleets(continuable):
-    given = read_scenario("inputs/run.yaml")
-    assert given.config_hash == read_json("interrupted/manifest.json")["config_hash"]
+def test_released_inputs_keep_their_hashes(continuable):
+    assert RunFolder(continuable / "interrupted").is_of(read_scenario("interrupted/scenario.yaml"))
+    assert read_scenario("inputs/run.yaml").config_hash == read_json("interrupted/manifest.json")["config_hash"]
     assert read_sweep(Path("inputs/sweep.yaml")).config_hash == read_json("sweep/manifest.json")["config_hash"]
-    run = prepare(given, RunFolder(continuable / "interrupted"), resume=True)
-    for part in run.parts:
-        fleet = Fleet.restore(part.fleets[0], decode_genesis(part.genesis), part.snapshots[0])
-        assert fleet.next_interval == part.fleets[0].intervals[2]
+
+
+@pytest.mark.slow
+def test_a_later_format_of_a_fleet_or_of_the_progress_is_refused(format_3):
+    folder = RunFolder(format_3 / "new")
+    part = prepare(read_scenario("inputs/run.yaml"), folder, resume=False).parts[0]
+    fleet = Fleet(part.fleets[0], decode_genesis(part.genesis))
     later = io.BytesIO()
     np.savez(later, **{**np.load(io.BytesIO(fleet.snapshot())), "format": "gridaccord-fleet-99"})
     with pytest.raises(GridAccordError, match="upgrade GridAccord"):
         Fleet.restore(part.fleets[0], decode_genesis(part.genesis), later.getvalue())
+    (folder.path / "progress.json").write_text('{"format": "gridaccord-progress-99"}')
+    with pytest.raises(GridAccordError, match="upgrade GridAccord"):
+        folder.progress()
 
 
 @pytest.mark.slow
@@ -82,7 +88,6 @@ def test_a_released_sweep_keeps_its_results(each_release):
     [
         ("run/manifest.json", "run", "report run --quiet"),
         ("interrupted/manifest.json", "run", "run inputs/run.yaml --resume -o interrupted --in-process --quiet"),
-        ("interrupted/progress.json", "progress", "run inputs/run.yaml --resume -o interrupted --in-process --quiet"),
         ("sweep/manifest.json", "sweep", "sweep inputs/sweep.yaml --resume -o sweep --quiet"),
         ("sweep/done/*.json", "sweep-row", "sweep inputs/sweep.yaml --resume -o sweep --quiet"),
     ],

@@ -32,11 +32,9 @@ def case_with(folder, files):
         ),
     ],
 )
-def test_a_stored_run_ignores_notes_under_a_name_that_later_releases_read(tmp_path, files):
-    grid = read_case(case_with(tmp_path, {})).grid
-    assert read_case(case_with(tmp_path, files), as_before=True).grid == grid
+def test_notes_under_the_name_of_a_table_or_column_are_refused(tmp_path, files):
     with pytest.raises(GridError):
-        read_case(tmp_path)
+        read_case(case_with(tmp_path, files))
 
 
 @pytest.mark.parametrize(("space", "count"), [(" ", 0), ("-", 0), ("\xa0", 1), ("  ", 1), (" \u200b", 1)])

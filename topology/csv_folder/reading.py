@@ -79,15 +79,14 @@ _MISNAMED_FILES = "misnamed files"
 _Key = TypeVar("_Key")
 
 
-def read_csv_folder(path: Path, *, ignored: Container[str] = ()) -> Case:
-    """Read the case in the folder at `path`. With `verbatim`, names keep their padding and spelling.
+def read_csv_folder(path: Path) -> Case:
+    """Read the case in the folder at `path`.
 
     Tie-lines come after the other branches. Costs are in the order of the units.
-    `ignored` names tables and columns that are not read.
     """
     if not path.is_dir():
         raise GridError(str(path), "", "is not a folder", "give the folder that holds buses.csv")
-    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv"), ignored)
+    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv"))
     system = _system(folder)
     folder.notation = _notation(system, folder.notation)
     carrier_rows = folder.rows("carriers.csv")

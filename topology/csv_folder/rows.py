@@ -150,9 +150,8 @@ class Row:
 class Folder:
     """The files of one case. It collects the warnings about the files that it has opened, and their account."""
 
-    def __init__(self, path: Path, notation: Notation, ignored: Container[str] = ()) -> None:
+    def __init__(self, path: Path, notation: Notation) -> None:
         self.path = path
-        self._ignored = ignored
         self.notation = notation
         self.files = csv_files(path)
         self.warnings: list[Diagnostic] = []
@@ -179,10 +178,9 @@ class Folder:
 
     def rows(self, name: str, measures: Sequence[Measure] = ()) -> list[Row]:
         """Return the rows of a file, or an empty list if the file is optional and missing."""
-        if name in self._ignored or (name not in self.files and name not in REQUIRED_FILES):
+        if name not in self.files and name not in REQUIRED_FILES:
             return []
         layout = LAYOUTS[name]
-        layout = layout._replace(columns=tuple(column for column in layout.columns if column not in self._ignored))
         table = self.table(name, layout.columns)
         rows = rows_of(table, self.columns(table, layout), measures)
         self.warnings += _names_that_look_alike(rows, sorted(TEXT_COLUMNS.intersection(layout.columns) - {"name"}))

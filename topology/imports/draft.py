@@ -35,11 +35,7 @@ _NO_LIMIT_MW = 1e6
 
 
 class Draft:
-    """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count.
-
-    With `as_before`, a reader gives the market what it gave up to format 4, for the stored runs of those releases.
-    `is_before_0_5` does the same for release 0.4, and `is_before_0_6` for release 0.5.
-    """
+    """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -54,15 +54,10 @@ _USUAL_ALPHA = 0.004
 """The rise of a line's resistance for each kelvin, if the file has no column for it."""
 
 
-def read_pandapower(
-    path: Path,
-    *,
-    has_other_series: bool = False,
-) -> Case:
+def read_pandapower(path: Path, *, has_other_series: bool = False) -> Case:
     """Read a JSON file. Buses are named by their index, other elements like `line_3`. Raises GridError."""
-    draft = Draft(path)
     try:
-        return _Net(draft, has_other_series).case()
+        return _Net(Draft(path), has_other_series).case()
     except GridError:
         raise
     except (ArithmeticError, ValueError) as error:

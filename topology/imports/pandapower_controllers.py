@@ -33,7 +33,7 @@ class Controllers:
             kind = str(saved.get("_class")) if isinstance(saved, dict) else "unknown"
             if not row.in_service:
                 continue
-            if row.id in with_series or (self._add(kind, saved)):
+            if row.id in with_series or self._add(kind, saved):
                 self._draft.account.add(Use.USED, "controller", "", [row.id])
             else:
                 self._draft.account.add(Use.UNUSED, "controller", "", [row.id])

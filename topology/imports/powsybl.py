@@ -248,6 +248,7 @@ class _Conversion:
             point = Bus(name, area=bus.area, base_kv=bus.base_kv, name=row["pairing_key"])
             self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}), far)
             self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
+            # A point on a line has no equipment, and so no limits of its own.
             self._draft.limit_voltage(name, *VOLTAGE_RANGE_PU)
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))

@@ -39,7 +39,7 @@ _PGLIB = re.compile(r"^function\b.*= *pglib_|^%+ +IEEE PES Power Grid Library", 
 
 
 def read_matpower(path: Path) -> Case:
-    """Read the case at `path`. With `ideal_dc_lines`, DC lines have neither losses nor costs.
+    """Read the case at `path`.
 
     Buses keep their ids. The ids of other elements come from their rows: in row 7, the branch gets the id `7`, the unit
     `gen7`, and the DC line `dc7`. Files of PGLib-OPF get the convention `pglib`, and all others `matpower`.

@@ -210,7 +210,7 @@ class Elements:
         if self.extendable and not self.is_expanded and not any(one.capacity.any() for one in self.of("generators")):
             remedy = "run `n.optimize()` in PyPSA and save the network again, or study it with `extendable: true`"
             raise self.extendable[0].error("its capacity is not chosen yet", remedy)
-        solved = self.extendable if self.is_expanded and not (has_candidates) else ()
+        solved = self.extendable if self.is_expanded and not has_candidates else ()
         self.resized = [element for element in solved if _fit_capacity(element)]
         """The extendable elements whose saved capacity was outside their limits. The saved results are then stale."""
 

@@ -83,10 +83,10 @@ class ReactiveReader:
             quantity = UNIT_MVAR
             values = unit["sign"] * unit.result("q_set")
             power_mvar = _mean(unit, "sign") * _mean(unit, "q_set")
-            if power_mvar or self._trusts_defaults or (values.any()):
+            if power_mvar or self._trusts_defaults or values.any():
                 self._data.units[name] = UnitData.fixed(power_mvar)
         is_impossible = quantity == SET_POINT and any(UnitData(end).problem() for end in (values.min(), values.max()))
-        if not (is_impossible):
+        if not is_impossible:
             self._snapshots.vary(quantity, name, values)
         elif len(compact(values)) > 1:
             self._lack("series of set points", name)

@@ -88,12 +88,7 @@ def pypsa_library(source: str) -> Any:
     return library
 
 
-def read_pypsa(
-    path: Path,
-    *,
-    plan: Following = False,
-    sizes: ExtendableSizes = None,
-) -> Case:
+def read_pypsa(path: Path, *, plan: Following = False, sizes: ExtendableSizes = None) -> Case:
     """Read the network at `path`. For `plan` and `sizes`, see `case_of_network`."""
     network, warnings = _loaded(path)
     case = case_of_network(network, str(path), plan=plan, sizes=sizes)
@@ -116,18 +111,11 @@ def _loaded(path: Path) -> tuple[Any, list[Diagnostic]]:
         raise GridError(str(path), "", problem, "give a network that PyPSA wrote") from None
 
 
-def case_of_network(
-    network: Any,
-    source: str,
-    *,
-    plan: Following = False,
-    sizes: ExtendableSizes = None,
-) -> Case:
+def case_of_network(network: Any, source: str, *, plan: Following = False, sizes: ExtendableSizes = None) -> Case:
     """Return the case of a `pypsa.Network`. `source` is its name in errors.
 
     `plan` chooses the elements whose decisions are fixed in the case (see `topology.pypsa.plan`). If there are such
     elements, and the network has no results, PyPSA solves a copy of it.
-    `is_before_0_5` gives the stored runs of release 0.4 their case, and `is_before_0_6` those of release 0.5.
     With `sizes`, the extendable elements become candidates. PyPSA's plan knows other sizes, so nothing follows it.
     """
     entries = account_of(network, source).entries
@@ -147,7 +135,7 @@ class _Reader:
             elements = Elements(elements.source, as_in_power_flow(elements.network))
             plan = "never"
         self._snapshots = Snapshots(elements.network)
-        if not (self._snapshots.times) and EmissionReader(elements, self._snapshots).needs_series():
+        if not self._snapshots.times and EmissionReader(elements, self._snapshots).needs_series():
             self._snapshots = Snapshots(elements.network, needs_times=True)
         self._stores = Stores(elements, self._snapshots)
         self._named = defaultdict[tuple[Code, str], list[str]](list)
@@ -314,7 +302,7 @@ class _Reader:
         emission = self._emissions.of_unit(element, operation, is_planned=(element.kind, element.name) in self._reasons)
         operation = self._in_mw(operation, element["sign"])
         has_fixed_co2 = bool(emission.t_per_h.any())
-        has_withdrawal_cost = has_fixed_co2 or (operation.has_withdrawal_cost)
+        has_withdrawal_cost = has_fixed_co2 or operation.has_withdrawal_cost
         unit = replace(unit, has_withdrawal_cost=has_withdrawal_cost, part_load_co2=emission.part_load)
         self._add_unit(unit, operation)
         self._add_emission(name, emission.t_per_mwh)

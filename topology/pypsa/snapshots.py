@@ -29,7 +29,7 @@ class Snapshots:
     """The snapshots of a network. `times` is empty if there is only one, and it has no time.
 
     `cost_hours` weigh costs within a scenario. `store_hours` are the hours for which stores fill or empty.
-    The stores of a run that `is_before_0_6` follow the clock instead. With `needs_times`, any snapshot gets a time.
+    With `needs_times`, any snapshot gets a time.
     """
 
     def __init__(self, network: Any, *, needs_times: bool = False) -> None:
@@ -90,7 +90,7 @@ class Snapshots:
             columns[DURATION] = lengths_h = hours
         if not columns or not np.allclose(self._weights_h[self.order], lengths_h, rtol=1e-9):
             columns[WEIGHT] = self._weights_h[self.order]
-        if not (np.allclose(hours, lengths_h, rtol=0, atol=0.5 / SECONDS_PER_HOUR)):
+        if not np.allclose(hours, lengths_h, rtol=0, atol=0.5 / SECONDS_PER_HOUR):
             columns[STORE_HOURS] = hours
         return Series(bare.times, columns)
 

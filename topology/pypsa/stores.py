@@ -177,7 +177,7 @@ class Stores:
         """Return the power that fills a `Store` in the shortest snapshot."""
         depth_pu = max(float(store["e_max_pu"].max()), 1.0) - min(float(store["e_min_pu"].min()), 0.0)
         whole_mwh = np.maximum(store.capacity * depth_pu, store["e_initial"] * (not is_cyclic(store)))
-        return (whole_mwh) / self._snapshots.shortest_h
+        return whole_mwh / self._snapshots.shortest_h
 
 
 def _varying(fields: dict[str, FloatArray]) -> dict[str, FloatArray]:

@@ -41,7 +41,6 @@ from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import (
     PlanCost,
     gap_warning,
-    given_stores_warning,
     loss_price_warning,
     ramps_note,
 )
@@ -319,9 +318,6 @@ class DayInPlanning:
             yield PLAN_SHORTFALL(shortfall(outcome.planned, [day]), [self._region])
         if warning := gap_warning(day, outcome.planned.turn):
             yield warning
-        has_units = any(decision.on for decision in outcome.planned.turn.decisions)
-        if has_units and (stores := [name for name in self._forecast.given_stores if name not in day.site_of]):
-            yield given_stores_warning(stores)
         if not outcome.planned.is_settled:
             yield PLAN_NOT_SETTLED("limits or losses still changed in the last rehearsal", [self._region])
         if mispriced := loss_price_warning([outcome.planned]):

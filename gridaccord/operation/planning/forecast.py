@@ -275,12 +275,6 @@ class RegionForecast:
             for offers, with_curves in zip(offered, span.offers, strict=True)
         ]
 
-    @property
-    def given_stores(self) -> list[str]:
-        """The region's stores whose power a plan takes as given."""
-        offered = {offer.id for offer in self.expected.offers[0]}
-        return [name for name in self._market.outlook().unrecordable if name in offered]
-
     def looking_ahead(self, day: RegionDay, count: int) -> RegionDay:
         """Return a day with a look-ahead of `count` intervals, and the value of what its stores have left then."""
         later = range(self._numbers.stop, self._numbers.stop + count)

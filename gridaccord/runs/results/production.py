@@ -8,6 +8,7 @@ their emissions, and the forecasts.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -26,14 +27,15 @@ from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
 from gridaccord.runs.runner.day_ahead import as_planned
 from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import is_current, stored_case, stored_choices, stored_market
-from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.runs.runner.run_market import stored_case, stored_choices, stored_market
+from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.errors import GridAccordError
 from topology.dc import DcNetwork
-from topology.grid import load_name
+from topology.grid import Case, load_name
 from topology.plausibility import unsecured_warnings
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
@@ -46,7 +48,7 @@ Costs = Mapping[tuple[Interval, str], Curve]
 def true_costs(run: Path) -> Costs | None:
     """Return the true costs of the units with a bidding strategy or a position. All other units offer at cost.
 
-    Return None if the scenario is missing or has changed. Runs before 0.6.0 also need their case's files.
+    Return None if the scenario is missing or has changed. A run that has not stored its case needs its files too.
     """
     path = run / "scenario.yaml"
     if not path.is_file():
@@ -54,55 +56,74 @@ def true_costs(run: Path) -> Costs | None:
     scenario = read_scenario(path)
     if not (scenario.strategies or scenario.chp_plants or scenario.day_ahead):
         return {}
-    if (trusted := _trusted(run, scenario)) is None:
-        return None
-    market = stored_market(RunFolder(run), trusted)
-    market = as_planned(RunFolder(run), market) if scenario.commitment else market
-    return honest_offers(market.plans.values())
+    with _unless_refused(run):
+        if trusted := _trusted(run):
+            market = stored_market(RunFolder(run), trusted)
+            market = as_planned(RunFolder(run), market) if scenario.commitment else market
+            return honest_offers(market.plans.values())
+    return None
 
 
-def _trusted(run: Path, scenario: Scenario) -> Scenario | None:
-    """Return the scenario of a run, or None if its files have changed.
+def _unless_refused(run: Path) -> AbstractContextManager[None]:
+    """Today's rules may refuse the inputs that another release took. The report then does without them."""
+    return suppress(GridAccordError) if RunFolder(run).is_of_other_release() else nullcontext()
+
+
+def _trusted(run: Path) -> Scenario | None:
+    """Return the scenario of a run, or None if its files are missing or have changed.
 
     It lacks the user-defined stores, which have no costs, and would run code from a folder that may be untrusted.
     """
-    if not (is_current(RunFolder(run)) and RunFolder(run).is_of(scenario)):
+    path = run / "scenario.yaml"
+    if not (path.is_file() and RunFolder(run).is_of(scenario := read_scenario(path))):
         return None
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
     return scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
 
 
+class _Inputs(NamedTuple):
+    """All that the market of a run follows from."""
+
+    scenario: Scenario
+    case: Case
+    choices: Choices
+
+
+def _inputs(run: Path) -> _Inputs | None:
+    with _unless_refused(run):
+        if (scenario := _trusted(run)) and (choices := stored_choices(RunFolder(run))):
+            return _Inputs(scenario, stored_case(RunFolder(run), scenario), choices)
+    return None
+
+
+def _market(run: Path, inputs: _Inputs) -> ScenarioMarket | None:
+    with _unless_refused(run):
+        return market_of(inputs.scenario, inputs.case, choices=inputs.choices, with_plans=False)
+    return None
+
+
 def trusted_market(run: Path) -> ScenarioMarket | None:
     """Return the market of a run without its fleets, or None if its files are missing or have changed."""
-    folder = RunFolder(run)
-    path = run / "scenario.yaml"
-    scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
-    if scenario is None or (choices := stored_choices(folder)) is None:
-        return None
-    return market_of(scenario, stored_case(folder, scenario), choices=choices, with_plans=False)
+    inputs = _inputs(run)
+    return _market(run, inputs) if inputs else None
 
 
 def has_nameplates(run: Path) -> bool:
     """Return True if a branch in the stored case of a run has a nameplate, but no rating."""
-    folder = RunFolder(run)
-    path = run / "scenario.yaml"
-    scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
-    if scenario is None or stored_choices(folder) is None:
-        return False
-    return bool(stored_case(folder, scenario).grid.nameplates_mva)
+    inputs = _inputs(run)
+    return bool(inputs and inputs.case.grid.nameplates_mva)
 
 
 def unsecured_outages(run: Path) -> list[Diagnostic]:
     """Return a warning if the scenario of a run selects outages of units or links."""
-    path = run / "scenario.yaml"
-    scenario = read_scenario(path) if path.is_file() else None
-    if scenario is None or not scenario.security or _trusted(run, scenario) is None:
+    scenario = _trusted(run)
+    if not (scenario and scenario.security and (inputs := _inputs(run))):
         return []
     # Making the market takes time, and plain `n-1` has such outages only if the case names them.
-    if scenario.security == "n-1" and not stored_case(RunFolder(run), scenario).grid.named_outages:
+    if scenario.security == "n-1" and not inputs.case.grid.named_outages:
         return []
-    market = trusted_market(run)
+    market = _market(run, inputs)
     return unsecured_warnings(market.case.grid) if market else []
 
 
@@ -112,19 +133,18 @@ class RunCase:
     def __init__(self, run: Path) -> None:
         self._run = run
         self._market: ScenarioMarket | None = None
-        folder, path = RunFolder(run), run / "scenario.yaml"
-        scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
-        self._strategic = {unit for one in scenario.strategies for unit in one.units} if scenario else set()
-        choices = stored_choices(folder) if scenario else None
-        self.is_known = choices is not None
-        if scenario and choices:
-            case = stored_case(folder, scenario)
-            emissions = Emissions(case)
-            if scenario.day_ahead or emissions.usual_t_per_mwh or emissions.stores:
-                self._market = market_of(scenario, case, choices=choices, with_plans=False)
+        inputs = _inputs(run)
+        self._strategic = {unit for one in inputs.scenario.strategies for unit in one.units} if inputs else set()
+        self.is_known = inputs is not None
+        if inputs:
+            emissions = Emissions(inputs.case)
+            if inputs.scenario.day_ahead or emissions.usual_t_per_mwh or emissions.stores:
+                self._market = _market(run, inputs)
+                self.is_known = self._market is not None
         self._ahead = as_sold(self._market) if self._market else None
         self._changes = {one.start_s: one.changes for one in self._ahead.intervals} if self._ahead else {}
-        self.has_forecast, self.is_lost = self._ahead is not None, path.is_file() and scenario is None
+        self.has_forecast = self._ahead is not None
+        self.is_lost = (run / "scenario.yaml").is_file() and not self.is_known
 
     def forecast_network(self, start_s: int) -> DcNetwork | None:
         """Return the network that was expected a day ahead for an interval, if series of the case change it."""

@@ -24,5 +24,4 @@ simulated      puts a run on the simulated computer and network
 seams          divides a run into parts, and refuses what cannot pass from one to the next
 prepare        creates the consortium and the fleets
 parts          the plans, the first state and the chains of each part
-first_release  resumes a run with ledgers of format 2
 """

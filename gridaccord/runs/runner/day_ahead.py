@@ -60,7 +60,7 @@ def check_sizes(days: Sequence[PlannedDay]) -> None:
 
 
 def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
-    """Write the plans, so that the run keeps them if it is resumed with another solver."""
+    """Write the plans, so that the run keeps them if it is resumed."""
     common = (next(iter(day.stage.planned.values())) for day in planned)
     stored = (
         _Day(

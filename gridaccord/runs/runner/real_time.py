@@ -99,7 +99,7 @@ def anchor_ratings_w(market: ScenarioMarket) -> dict[str, int]:
 
 
 def store_real_time(folder: RunFolder, real_time: RealTime) -> None:
-    """Write the result of the rehearsal, so that the run keeps it if it is resumed with another solver."""
+    """Write the result of the rehearsal, so that the run keeps it if it is resumed."""
     replace_file(folder.path / _FILE, _REAL_TIME.dump_json(real_time))
 
 

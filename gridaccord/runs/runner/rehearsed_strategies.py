@@ -51,7 +51,7 @@ def store_strategies(folder: RunFolder, market: ScenarioMarket, rehearsal: Simul
 
 
 def stored_strategies(folder: RunFolder) -> RehearsedStrategies:
-    """Return what `store_strategies` has written. A run before 0.7.0 has nothing. Raises ConfigurationError."""
+    """Return what `store_strategies` has written. Raises ConfigurationError."""
     path = folder.path / _FILE
     try:
         return _REHEARSED.validate_json(path.read_bytes()) if path.exists() else RehearsedStrategies()

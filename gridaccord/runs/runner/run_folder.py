@@ -18,6 +18,7 @@ logs/            the log of each organization's node, and what it has measured
 part-runs/       with `part_days`: such a folder for each part, which has the plans, ledgers, events and logs
 tables/          the tables of results
 report.html      the report
+earlier/1/       the same folder, as other versions had left it before the run was resumed
 """
 
 from __future__ import annotations
@@ -33,13 +34,13 @@ from typing import cast
 
 from pydantic import JsonValue, TypeAdapter
 
+from actors.cluster.sources import library_versions
 from actors.fleet.plan import PlannedStore
 from coordinator.ledger.storage.files import replace_file, sync_folder, write_synced
 from coordinator.node.setup.consortium import unfinished
-from coordinator.settings.chains import Pace
 from gridaccord.ledgers.run_ledgers import PARTS
 from gridaccord.locking import now_iso
-from gridaccord.scenario.scenario import PACE_KEYS, Scenario, identity_hash
+from gridaccord.scenario.scenario import Scenario, identity_hash
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.release import release
@@ -110,8 +111,16 @@ class RunFolder:
         if any(self.path.iterdir()) and not again:
             raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue the run in it")
         of_tables = scenario.model_dump(include={"price_reference"}, exclude_defaults=True)
+        versions = {
+            "gridaccord": release(),
+            "releases": [release()],
+            "python": platform.python_version(),
+            "solver": f"highspy {version('highspy')}",
+            "ray": version("ray"),
+            "libraries": library_versions(),
+        }
         self.write_manifest(
-            scenario, RUNNING, started=now_iso(), releases=[release()], network=scenario.cluster.network, **of_tables
+            scenario, RUNNING, **versions, started=now_iso(), network=scenario.cluster.network, **of_tables
         )
         for folder in (self.logs, self.path / "fleets"):
             folder.mkdir(exist_ok=True)
@@ -128,6 +137,13 @@ class RunFolder:
         copies = {file: self.path.resolve() / copy for file, copy in _series_copies(scenario).items()}
         kept = {file: copy for file, copy in copies.items() if copy.exists() and not (only_missing and file.exists())}
         return scenario.with_series_at(lambda file: kept.get(file, file))
+
+    def with_gone_files(self, scenario: Scenario) -> Scenario:
+        """Return the scenario in which the run's copies and hashes stand for the series and feeders that are gone."""
+        scenario = self.with_kept_series(scenario, only_missing=True)
+        if not (scenario.feeders and (self.path / "manifest.json").is_file()):
+            return scenario
+        return scenario.with_hashes_of_gone_feeders(cast("dict[str, JsonValue]", self.manifest().get(CASE_FILES, {})))
 
     def write_stores(self, stores: list[PlannedStore]) -> None:
         """Write the plans of the run's stores."""
@@ -156,23 +172,6 @@ class RunFolder:
 
     def is_of(self, scenario: Scenario) -> bool:
         """Return whether the run began with this scenario. A run that has stored its case needs none of its files."""
-        return self._has_hash_of(self.as_begun(scenario))
-
-    def as_begun(self, scenario: Scenario) -> Scenario:
-        """Return the scenario as this run has read it. Up to 0.5.0, a pace without `delay_ms` had a consortium's."""
-        if scenario.feeders:
-            hashes = cast("dict[str, JsonValue]", self.manifest().get(CASE_FILES, {}))
-            scenario = scenario.with_hashes_of_gone_feeders(hashes)
-        paces: dict[str, Pace] = {key: getattr(scenario, key) for key in PACE_KEYS}
-        changes = {
-            key: pace.model_copy(update={"delay_ms": Pace().delay_ms})
-            for key, pace in paces.items()
-            if "delay_ms" not in pace.model_fields_set
-        }
-        earlier = scenario.model_copy(update=changes)
-        return earlier if changes and self._has_hash_of(earlier) else scenario
-
-    def _has_hash_of(self, scenario: Scenario) -> bool:
         manifest = self.manifest()
         identity = scenario.identity
         if CASE_FILES in manifest:
@@ -189,12 +188,21 @@ class RunFolder:
         except OSError as error:
             raise ConfigurationError(f"{path}: {error}; give the folder of a run") from None
 
+    def versions(self) -> dict[str, object]:
+        """Return the `code_versions` that began the run, as far as it states them. Raises ConfigurationError."""
+        manifest = self.manifest()
+        return {"gridaccord": manifest.get("gridaccord"), **cast("dict[str, str]", manifest.get("libraries", {}))}
+
+    def is_of_other_release(self) -> bool:
+        """Return whether other code of GridAccord made the run. The folder of a node names none."""
+        return (self.path / "manifest.json").is_file() and self.manifest().get("gridaccord", release()) != release()
+
     def is_simulated(self) -> bool:
         """Return whether the nodes were on the simulated network. Raises ConfigurationError."""
         return self.manifest().get("network") == "simulated"
 
     def complete(self, scenario: Scenario) -> None:
-        """Mark the run as complete. A run that was complete before keeps the versions that made it."""
+        """Mark the run as complete. A run that was complete before keeps the time of its end."""
         if self.manifest().get("state") != COMPLETE:
             # The case's files may have changed meanwhile, but the hub has bound the first hash.
             self._write_manifest(self.manifest(), scenario=scenario.name, state=COMPLETE, ended=now_iso())
@@ -207,16 +215,7 @@ class RunFolder:
         )
 
     def _write_manifest(self, before: Mapping[str, object], **changes: object) -> None:
-        """Write the manifest with today's versions, and add this release to those that have worked on the run."""
-        content = {
-            **FORMAT.stamped(before),
-            "gridaccord": release(),
-            "releases": list(dict.fromkeys([*releases_of(before), release()])),
-            "python": platform.python_version(),
-            "solver": f"highspy {version('highspy')}",
-            "ray": version("ray"),
-            **changes,
-        }
+        content = FORMAT.stamped({**before, **changes})
         replace_file(self.path / "manifest.json", json_text(content, indent=2, ensure_ascii=False).encode() + b"\n")
 
     # Continuing later.
@@ -240,9 +239,6 @@ class RunFolder:
 
         The file with the progress is written last. If the run crashes before that, the interval runs again.
         """
-        manifest = self.manifest()
-        if manifest.get("gridaccord") != release():
-            self._write_manifest(manifest)
         for region, of_region in snapshots.items():
             for shard, data in enumerate(of_region):
                 write_synced(self._snapshot(number + 1, region, shard), data)

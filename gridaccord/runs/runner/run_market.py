@@ -1,8 +1,6 @@
-"""Keeps the market of a run the same when the run is resumed or reported, also by another release or solver."""
+"""Keeps the market of a run the same when the run is resumed or reported."""
 
 from __future__ import annotations
-
-import json
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -12,16 +10,14 @@ from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
-from gridaccord_base.stamps import KEY, Format
+from gridaccord_base.stamps import Format
 from topology.case_archive import case_archive, read_case_archive
 from topology.grid import Case
 
 _CASE = "case.npz"
 _FILE = "market.json"
-_FORMAT = Format("market", 8)
-"""Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`,
-format 4 `is_before_0_6`, format 5 `is_before_0_7`, format 6 `is_before_0_8`, format 7 `is_before_0_9`, and
-format 8 `is_before_0_10`."""
+_FORMAT = Format("market", 9)
+"""Formats 3 to 8 have further keys, which told their readers to repeat the faults of earlier releases."""
 _CHOICES = TypeAdapter(Choices)
 
 
@@ -45,8 +41,8 @@ def store_case(folder: RunFolder, scenario: Scenario, case: Case) -> None:
 
 
 def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
-    """Return the case with which a run began. Raises GridError, FormatError."""
-    return read_case_archive(folder.path / _CASE)
+    """Return the case with which a run began, or read its files if the run has none. Raises GridError, FormatError."""
+    return read_case_archive(folder.path / _CASE) if CASE_FILES in folder.manifest() else scenario.read_case()
 
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
@@ -64,16 +60,10 @@ def with_stored_targets(folder: RunFolder, market: ScenarioMarket) -> ScenarioMa
     return market.with_targets(targets)
 
 
-def is_current(folder: RunFolder) -> bool:
-    """Return whether the market of a run can be made again. Older runs are read from their tables and ledgers."""
-    path = folder.path / _FILE
-    return path.exists() and _FORMAT.check(json.loads(path.read_bytes()).get(KEY), path) >= 8
-
-
 def stored_choices(folder: RunFolder) -> Choices | None:
-    """Return the choices of a run, or None if its release wrote none. Raises ConfigurationError, FormatError."""
+    """Return the choices of a run, or None if it has stored none. Raises ConfigurationError, FormatError."""
     path = folder.path / _FILE
     try:
-        return _CHOICES.validate_python(_FORMAT.read_json(path)) if is_current(folder) else None
+        return _CHOICES.validate_python(_FORMAT.read_json(path)) if path.exists() else None
     except ValidationError:
         raise ConfigurationError(f"{path}: the file is damaged; restore it") from None

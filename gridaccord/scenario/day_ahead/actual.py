@@ -51,7 +51,6 @@ class ActualValues(NamedTuple):
 def in_real_time(scenario: Scenario, case: Case, expected: Sequence[MarketInterval]) -> ActualValues:
     """Return what happens. A series without actual values follows its forecast, and drawn errors come on top.
 
-    Before release 0.5.0, drawn errors replaced all actual values, and no series was interpolated.
     Raises GridError, ConfigurationError.
     """
     actual, warnings = _actual_series(scenario, case)
@@ -90,7 +89,7 @@ def in_parts(case: Case, expected: Sequence[MarketInterval], parts: int) -> _Col
     columns = {key: values.repeat(parts) for key, values in series_of(expected).items()}
     period_s = expected[0].duration_s
     starts_s = np.add.outer([period.start_s for period in expected], range(0, period_s, period_s // parts)).ravel()
-    return columns | (_interpolated(case, columns, columns, starts_s, period_s // parts, period_s))
+    return columns | _interpolated(case, columns, columns, starts_s, period_s // parts, period_s)
 
 
 def _interpolated(

@@ -418,7 +418,7 @@ class Outlook:
                 self._clearings = program.clearings()
         self._costs += plan.cost[:binding].tolist()
         self._spreads += [np.array(spreads)[:, :binding]] if spreads else []
-        whole_w = in_whole_watts(plan.power_w, self._rules)
+        whole_w = in_whole_watts(plan.power_w)
         for column, store in enumerate(self._stores):
             trajectory = Trajectory.of(plan, reserved_wh, column)._replace(whole_w=whole_w[:, column].tolist())
             if guide:

@@ -11,7 +11,7 @@ from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
 from actors.fleet.store_offers import ROUNDING_W, sign
 from coordinator.commitment.programs.look_ahead import Plan
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray, IntArray, to_whole
 from topology.series import SECONDS_PER_HOUR
 
@@ -53,13 +53,11 @@ class Trajectory(NamedTuple):
         return self._replace(tolerance_w=0, meets_feeder_rows=False) if has_margin else self
 
 
-def in_whole_watts(power_w: FloatArray, rules: MarketRules) -> IntArray:
+def in_whole_watts(power_w: FloatArray) -> IntArray:
     """Round the powers by interval and store, so that the sum of each interval is off by half a watt at most.
 
-    Equal stores would all round the same way, and together exceed the grain. Without anchors, each absorbs its error.
+    Equal stores would all round the same way, and together exceed the grain.
     """
-    if not rules.has_anchors:
-        return to_whole(power_w)
     # The solver's noise must not move a store that is idle or at full power.
     nearest_w = to_whole(power_w)
     rest_w = (power_w - nearest_w).round(3) * (nearest_w != 0)

@@ -213,7 +213,7 @@ class RunningStores:
         power_w = position_w if keeps_positions else plan.power_w
         price_per_mwh = self._price_per_mwh if keeps_positions else plan.price_per_mwh
         period_of = np.arange(number, self._numbers.stop) // parts - first
-        whole_w = in_whole_watts(power_w, self._outlook.rules)
+        whole_w = in_whole_watts(power_w)
         for column, store in enumerate(self._stores):
             sold_spill_w = self._unused[store.name].spilled_w if keeps_positions else ()
             trajectory = Trajectory(

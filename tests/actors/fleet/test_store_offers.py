@@ -43,6 +43,12 @@ def test_in_a_planned_shortage_a_store_sells_no_more_than_planned():
     assert sold_mw(offer_from_target(lake(), 0, target, 100 * MWH, 3600), 10_000) == pytest.approx(10, abs=1e-5)
 
 
+def assert_anchored(curve, power_mw):
+    """The anchor states the planned price, at which the store is within a watt of its plan."""
+    assert curve.anchor_micro_per_mwh == 50 * MILLION
+    assert [sold_mw(curve, price) for price in (49.9999, 50.0001)] == pytest.approx([power_mw] * 2, abs=1.5e-6)
+
+
 @pytest.mark.parametrize("drift_wh", [-60, 60])
 @pytest.mark.parametrize("planned_mwh", [0, 90])
 def test_rounding_does_not_keep_a_store_from_setting_its_planned_price(drift_wh, planned_mwh):
@@ -50,14 +56,14 @@ def test_rounding_does_not_keep_a_store_from_setting_its_planned_price(drift_wh,
     target = Target(10 * MILLION, 50 * MILLION, planned_mwh * MWH, 0, 0, 50 * MILLION, 20 * MILLION, 80 * MILLION)
     level = (planned_mwh + 10) * MWH + drift_wh * UNITS_PER_WH
     curve = offer_from_target(lake(), 0, target, level, 3600)
-    assert sold_mw(curve, 49.9999) < 10 < sold_mw(curve, 50.0001)
+    assert_anchored(curve, 10)
 
 
 def test_rounding_does_not_keep_a_store_that_gets_full_from_setting_its_planned_price():
     store = replace(lake(), limits=(Limits(100 * MILLION, 100 * MILLION),))
     target = Target(-10 * MILLION, 50 * MILLION, 1000 * MWH, 0, 0, 50 * MILLION, 20 * MILLION, 80 * MILLION)
     curve = offer_from_target(store, 0, target, 990 * MWH + 60 * UNITS_PER_WH, 3600)
-    assert sold_mw(curve, 49.9999) < -10 < sold_mw(curve, 50.0001)
+    assert_anchored(curve, -10)
 
 
 def test_a_marginal_store_keeps_its_tolerance_although_its_last_level_is_reserved():
@@ -84,9 +90,8 @@ def test_the_anchor_lies_within_a_watt_of_the_plan_and_needs_no_sliver(drift_wh,
     assert min(width_w for width_w, _ in curve.anchored_at(None).steps) > 48
 
 
-@pytest.mark.parametrize("has_anchors", [False, True])
 @pytest.mark.parametrize("seed", range(20))
-def test_any_offered_power_keeps_the_limits(seed, has_anchors):
+def test_any_offered_power_keeps_the_limits(seed):
     random = Random(seed)
     power_w = random.choice([3000, 10**7, 10**10])
     duration_s = random.choice([300, 3600, 10_800])
@@ -102,10 +107,8 @@ def test_any_offered_power_keeps_the_limits(seed, has_anchors):
     for number, target in enumerate(
         targets_of(store, 0, level, trajectory, lowest_levels(store, range(12), duration_s), duration_s)
     ):
-        curve = offer_from_target(
-            store, number, target, level, duration_s, replace(USUAL_RULES, has_anchors=has_anchors)
-        )
-        check_offer(curve.offer("v", "b"), USUAL_RULES, may_anchor=has_anchors)
+        curve = offer_from_target(store, number, target, level, duration_s, USUAL_RULES)
+        check_offer(curve.offer("v", "b"), USUAL_RULES, may_anchor=True)
         ends_w = curve.fixed_w, curve.fixed_w + sum(step.width_w for step in curve.steps)
         assert -limits[number].charge_w <= ends_w[0] <= ends_w[1] <= limits[number].discharge_w
         assert stored_and_spilled(store, number, level, ends_w[0], duration_s)[1] <= slack

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+import gridaccord as ga
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.disaster.reports import pledge_bytes
@@ -27,12 +28,13 @@ from coordinator.node.setup.home import Home
 from gridaccord.backup import report_files
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.cli import recovering
+from gridaccord.runs.runner.run_folder import RunFolder
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.backup.test_folders import node, refused
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import MEMBERS, RELEASE_0_4, equip, unpack
-from tests.releases.test_continuing import assert_same, resume, tables
+from tests.releases.test_continuing import assert_same, tables
 from tests.support.diagnostics import raised
 from tests.support.simulation import simulated
 
@@ -238,11 +240,20 @@ def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     assert not any("peer fault" in cluster.log(name) for name in ORGANIZATIONS)
 
 
-def test_a_market_of_release_0_4_goes_on_after_the_loss_of_two_disks(tmp_path, monkeypatch):
+def test_a_run_goes_on_after_the_loss_of_two_disks(tmp_path, monkeypatch):
+    save = RunFolder.save_interval
+
+    def save_and_stop(folder, number, *state):
+        save(folder, number, *state)
+        if number == 1:
+            raise InterruptedError
+
     monkeypatch.chdir(unpack(RELEASE_0_4, tmp_path))
-    consortium = tmp_path / "interrupted/consortium"
-    equip(consortium)
-    Path("interrupted/logs").mkdir()
+    ga.run("inputs/run.yaml", "whole", in_process=True)
+    with monkeypatch.context() as stopping, pytest.raises(InterruptedError):
+        stopping.setattr(RunFolder, "save_interval", save_and_stop)
+        ga.run("inputs/run.yaml", "stopped", in_process=True)
+    consortium = tmp_path / "stopped/consortium"
     alpha = consortium / "alpha"
     before = gridaccord("prove", alpha, "account", "alpha", "EUR", "--chain", "1", "-o", "before.json")
     assert before.code == 0, before.err
@@ -250,9 +261,9 @@ def test_a_market_of_release_0_4_goes_on_after_the_loss_of_two_disks(tmp_path, m
         lose_disk(consortium / name, tmp_path / f"backup-{name}")
     agree([consortium / name for name in MEMBERS], tmp_path / "shared")
 
-    assert resume("interrupted")["verified"]
-    stored = tables("run")
-    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
+    assert ga.run("inputs/run.yaml", "stopped", resume=True, in_process=True).verified
+    stored = tables("whole")
+    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("stopped"))
     for chain in (consortium / "delta/chains").iterdir():
         assert gridaccord("audit", chain, "--json").json["valid"]
         with Store.open(chain / "ledger.sqlite", read_only=True) as store:

@@ -1,16 +1,12 @@
 """Devices follow the local time of their case, whichever part of it is simulated, and in whichever steps."""
 
-import json
 import warnings
 
 import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import store_market, stored_market
 from gridaccord.scenario.market import market_of
-from topology.csv_folder import write_csv_folder
 
 PUMP = {"name": "h", "bus": "a", "power_mw": 20, "heat_capacity_mwh_per_k": 10, "heat_loss_mw_per_k": 1, "initial": 0}
 CAR = {"name": "v", "bus": "a", "power_mw": 1, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 7}
@@ -132,26 +128,3 @@ def test_households_have_their_mean_demand(count, hours):
     homes = market(case(hours), households=[{"name": "e", "count": count, "buses": ["a"]}]).parameters.homes
     demand_w = [-curve.fixed_w for home in homes for curve in home.resource.curves]
     assert sum(demand_w) / len(demand_w) == pytest.approx(500, rel=0.02)
-
-
-def test_a_stored_run_keeps_the_devices_of_its_release(tmp_path):
-    """Release 0.5.0 gives these offers. It began each list at `start`, and its households lived in UTC."""
-    write_csv_folder(ga.Study(case(48, "Australia/Sydney")).case, tmp_path / "case")
-    study = ga.Study(
-        tmp_path / "case",
-        start="2030-01-08T10:00:00+11:00",
-        intervals=3,
-        batteries=[{"name": "b", "bus": "a", "power_mw": 1, "energy_mwh": 1, "solar_mw": list(range(48))}],
-        households=[{"name": "e", "count": 1, "buses": ["a"], "solar_kw": 5}],
-    )
-    folder = RunFolder(tmp_path)
-    begun = market_of(study.scenario, study.case)
-    folder.write_manifest(study.scenario, "running")
-    store_market(folder, begun)
-    assert stored_market(folder, study.scenario).parameters.homes == begun.parameters.homes
-    choices = json.loads((tmp_path / "market.json").read_text())
-    del choices["is_before_0_6"]
-    (tmp_path / "market.json").write_text(json.dumps(choices))
-    old = stored_market(folder, study.scenario).parameters
-    assert [limits.solar_w for limits in old.stores[0].store.limits] == [0, 10**6, 2 * 10**6]
-    assert [curve.fixed_w for curve in old.homes[0].resource.curves] == [-699, -563, -316]

@@ -326,7 +326,7 @@ def test_a_run_resumes_and_verifies_without_the_file(tmp_path):
     assert run.verified
     resume = partial(ga.run, run.folder / "scenario.yaml", run.folder, resume=True, in_process=True)
     write_csv_folder(lane(steps=95), tmp_path / "lane")
-    with pytest.raises(ga.GridAccordError, match="another scenario"):
+    with pytest.raises(ga.GridAccordError, match="other values of case"):
         resume()
     shutil.rmtree(tmp_path / "lane")
     assert resume().verified

@@ -173,7 +173,7 @@ def test_an_emergency_rating_below_the_normal_one_is_passed_over(ratings, limit_
 
 
 @pytest.mark.slow
-def test_only_a_run_of_release_0_6_keeps_its_low_rating(tmp_path):
+def test_a_low_emergency_rating_is_ignored_also_in_a_case_of_format_1(tmp_path):
     case = ga.read_case(written(tmp_path, branches=PLANT_ON_A_SPUR["branches"].replace("220", "1")))
     result = study(case).simulate()
     assert result.dispatch["hydro"].item() == pytest.approx(200)
@@ -181,7 +181,7 @@ def test_only_a_run_of_release_0_6_keeps_its_low_rating(tmp_path):
     arrays = dict(np.load(io.BytesIO(case_archive(case, with_actual=False))))
     document = Format("case", 1).stamped({"content": json.loads(arrays["document"].tobytes())["content"]})
     np.savez(tmp_path / "case.npz", **arrays | {"document": np.frombuffer(json.dumps(document).encode(), np.uint8)})
-    assert study(read_case_archive(tmp_path / "case.npz")).simulate().dispatch["hydro"].item() == pytest.approx(1)
+    assert study(read_case_archive(tmp_path / "case.npz")).simulate().dispatch["hydro"].item() == pytest.approx(200)
 
 
 def double_line(folder, second, town_mw=45, **changed):

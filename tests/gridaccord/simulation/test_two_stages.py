@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import Choices, market_of
+from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_stages import forecast_and_actual
 from tests.gridaccord.simulation.stages import random_days, series, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.support import Markup
@@ -172,13 +172,6 @@ def test_the_next_plan_knows_the_switch_that_bypasses_an_outage():
     result = simulated(bypassed())
     assert_columns(result.day_ahead_prices, south=[20, 20])
     assert_columns(result.positions, coal=[100, 100], gas=[0, 0])
-
-
-def test_a_run_of_an_earlier_release_keeps_the_outages_that_its_plans_knew():
-    study = ga.Study(bypassed(), day_ahead=True)
-    choices = Choices("matpower", {}, None, **{f"is_before_0_{number}": False for number in range(5, 10)})
-    market = market_of(study.scenario, study.case, choices=choices, on_chains=False, with_plans=False)
-    assert market.forced_outages[0] == {("branch_in_service", "north-south"): 0}
 
 
 @pytest.mark.slow

@@ -7,9 +7,7 @@ import gridaccord as ga
 from gridaccord.scenario.market import market_of
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
-from topology.case_files import read_case
-from topology.pypsa.reading import case_of_network, pypsa_library
-from topology.series import STORE_HOURS
+from topology.pypsa.reading import pypsa_library
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 HOURS = pd.date_range("2030-01-01", periods=6, freq="h")
@@ -112,9 +110,6 @@ def test_the_level_and_the_power_of_a_store_use_one_length():
     network.add("Store", "cells", bus="town", e_nom=600, e_cyclic=True)
     assert cost_of(network) == 365 * 20_000 - 600 * 80
     assert cost_of(network, ignore_series=["store_hours"]) == 365 * (20_000 - 100 * 80)
-    stored = case_of_network(network, "town", is_before_0_6=True)
-    assert STORE_HOURS not in stored.table.columns
-    assert stored.stores[0].charge_mw == pytest.approx(600 / 365)
 
 
 def test_commitment_still_counts_in_snapshots():
@@ -131,7 +126,6 @@ def test_clear_finds_an_interval_by_its_time_in_the_network(tmp_path):
     network.export_to_csv_folder(tmp_path)
     cleared = gridaccord("clear", tmp_path, "--commitment", "--time", "2030-01-01T04:00Z", "--json").json
     assert cleared["production_cost"] == pytest.approx(100 * 20 + 40 * 100, abs=0.01)
-    assert STORE_HOURS not in read_case(tmp_path, is_before_0_6=True).table.columns
 
 
 def test_a_line_without_circuits_carries_only_its_capacity():

@@ -88,13 +88,12 @@ def test_a_stated_minimum_near_the_collapse_is_no_guess(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_before_0_8", [False, True])
-def test_a_run_of_release_0_7_has_no_guessed_minimum(tmp_path, is_before_0_8):
+def test_a_stored_run_has_a_guessed_minimum(tmp_path):
     study = with_local_unit(tmp_path)
-    choices = Choices("matpower", {}, None, is_before_0_7=False, is_before_0_8=is_before_0_8)
+    choices = Choices("matpower", {}, None)
     market = market_of(study.scenario, study.case, choices=choices, with_plans=False)
     (stored,) = market.network_of(market.case.grid).feeders
-    assert (stored.guessed_minimum_pu is None) == is_before_0_8
+    assert stored.guessed_minimum_pu is not None
 
 
 @pytest.mark.slow
@@ -126,12 +125,11 @@ def test_a_stated_minimum_survives_a_conversion(tmp_path):
     assert [*map(data.market_limits_pu, ("head", "end"))] == [(1.05, 0.75), (1.05, 0.95)]
 
 
-@pytest.mark.parametrize(("is_before_0_7", "lowest_pu"), [(True, 0.95), (False, 0.75)])
-def test_a_stored_run_keeps_the_limit_of_its_release(tmp_path, is_before_0_7, lowest_pu):
+def test_a_stored_run_sheds_no_demand_for_a_guessed_limit(tmp_path):
     study = feeder(tmp_path)
-    choices = Choices("matpower", {}, None, is_before_0_7=is_before_0_7)
+    choices = Choices("matpower", {}, None)
     market = market_of(study.scenario, study.case, choices=choices, with_plans=False)
-    assert market.case.grid.voltage.market_limits_pu("end") == (1.05, lowest_pu)
+    assert market.case.grid.voltage.market_limits_pu("end") == (1.05, 0.75)
 
 
 def test_a_nameplate_limits_only_the_check(tmp_path):

@@ -206,7 +206,6 @@ def test_the_circuits_of_a_line_fail_alone(tmp_path):
     assert [*double.reactive.charging_pu.values()] == [single.reactive.charging_pu["line_0"]] * 2
     (shed,) = gridaccord("clear", tmp_path / "net.json", "--security", "n-1", "--json").json["shed"]
     assert shed["mw"] == pytest.approx(10)
-    assert len(read_case(tmp_path / "net.json", as_before=True).grid.branches) == 1
 
 
 @pytest.mark.heavy
@@ -233,7 +232,6 @@ def test_pypsa_has_resistances_and_circuits(tmp_path):
     assert gridaccord("convert", path, tmp_path / "again.nc").code == 0
     again = read_case(tmp_path / "again.nc").grid.branches[0]
     assert again.resistance_pu == pytest.approx(case.grid.branches[0].resistance_pu)
-    assert read_case(path, as_before=True).grid.branches[0].resistance_pu == 0
 
 
 @pytest.mark.slow
@@ -243,12 +241,11 @@ def test_machines_share_the_limits_of_their_unit(tmp_path):
         return re.sub(r'"#_right_(GU\w*)"', r'"#_left_\1"', text)
 
     assert [unit.max_mw for unit in read_case(cgmes(tmp_path, joined)).grid.resources] == [50, 50]
-    assert [unit.max_mw for unit in read_case(tmp_path, as_before=True).grid.resources] == [100, 100]
 
 
 def test_a_dcline_without_a_limit_has_none(tmp_path):
     path = pandapower(tmp_path, dcline=frame(from_bus=[0], to_bus=[1], p_mw=[5]))
-    assert [read_case(path, as_before=flag).grid.links[0].max_mw for flag in (False, True)] == [1000, 5]
+    assert read_case(path).grid.links[0].max_mw == 1000
 
 
 def test_simbench_profiles_become_series(tmp_path):

@@ -65,16 +65,6 @@ def test_controllers_give_the_voltages_of_runpp(tmp_path):
     assert [stated_pu[str(bus)] for bus in range(1, 24)] == pytest.approx(expected_pu[1:], abs=1e-4)
 
 
-def test_an_earlier_release_names_what_it_does_not_read():
-    case = read_case(HERE / "controlled.json", is_before_0_5=True)
-    assert not (case.reactive.taps)
-    assert not (case.reactive.curves)
-    assert case.grid.branches[0].resistance_pu == pytest.approx(0.208 * 0.25 * 100 / 0.4**2)
-    assert all(name in str(case.reactive.unmodelled) for name in ("DiscreteTapControl", "consider_line_temperature"))
-    assert not read_case(SMALL / "endless_battery.json", is_before_0_5=True).stores
-    assert read_case(SMALL / "two_slacks.json", is_before_0_5=True).grid.resources[0].saved_mw is None
-
-
 def test_a_warm_cable_carries_less():
     """With this much less demand, `runpp` finds the limit of 0.95 pu."""
     result = ga.Study(SMALL / "warm_cable.json", voltage=True).simulate()

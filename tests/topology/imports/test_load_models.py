@@ -53,7 +53,6 @@ def test_psse_has_the_parts_of_a_load_in_mw(tmp_path):
     records = "1,'A',110,3\n0\n1,'1',1,1,1,50,4,30,2,20,-4\n0\n1,'1',1,0.5,0\n0\n1,'1',100\n0\nQ\n"
     path = saved(tmp_path / "grid.raw", f"0,100,33\n\n\n{records}")
     assert read_case(path).reactive.loads == {"1": LoadModel(0.3, 0.2, 0.2, 0.4, 0.5)}
-    assert not read_case(path, is_before_0_6=True).reactive.loads
 
 
 def test_a_share_in_per_cent_is_refused(tmp_path):

@@ -45,4 +45,3 @@ def test_a_shunt_follows_its_table(tmp_path):
     case = read_case(path)
     assert (case.grid.buses[1].shunt_mw, case.reactive.bus("1").shunt_mvar) == (0.3, 12)
     assert not case.reactive.unmodelled
-    assert read_case(path, is_before_0_6=True).reactive.bus("1").shunt_mvar == 10

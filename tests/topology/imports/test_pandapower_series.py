@@ -71,7 +71,6 @@ def test_an_unread_series_is_an_inexact_result(tmp_path, series):
 
 def test_other_series_replace_the_controllers(tmp_path):
     path = controlled(tmp_path, DEMAND)
-    assert not read_case(path, is_before_0_6=True).series
     study = ga.Study(path, load_profile={"start": "2030-01-01T00:00Z", "factors": [0.5]})
     assert study.simulate().dispatch["load-1"].tolist() == [-30]
     (tmp_path / "series.csv").write_text("time,demand:1\n2030-01-01T00:00Z,5\n")

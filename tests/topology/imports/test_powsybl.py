@@ -142,8 +142,6 @@ def test_a_line_between_380_and_400_kv_does_not_transform(tmp_path, is_tie):
         network.create_lines(id="line", r=3, x=30, g1=1e-5, g2=1e-5, b1=2e-4, b2=2e-4, **ends)
         network.save(tmp_path / "grid.zip", "CGMES")
         case = read_case(tmp_path / "grid.zip")
-        stored = read_case(tmp_path / "grid.zip", is_before_0_6=True)
-        assert (stored.grid, stored.reactive.ratios, stored.reactive.conductance_pu) == (case.grid, {}, {})
     pypowsybl.loadflow.run_ac(network)
     true_kv = network.get_buses().v_mag["B_0"]
     assert 400 * ac_voltages_pu(case)["B_0"] == pytest.approx(true_kv, abs=0.5 if is_tie else 0.01)

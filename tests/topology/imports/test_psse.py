@@ -153,7 +153,6 @@ def test_an_island_sheds_no_demand_for_the_guessed_limit_of_a_dc_line(read, reco
     text = raw({"BRANCH": line(1, 2, 0.1), **records})
     study = ga.Study(read(text), saved=saved, load_profile={"start": "2030-01-01T00:00Z", "factors": [1.5]})
     assert study.simulate().dispatch["load-3"].tolist() == pytest.approx([-150])
-    assert read(text, is_before_0_6=True).grid.links[0].max_mw == pytest.approx(120)
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")
@@ -237,14 +236,6 @@ def test_what_is_harmless_is_read_and_what_is_unknown_is_named(read):
     assert read(raw({"SUBSTATION": SUBSTATION(1), "ZONE": "1,'O''HARE, 1/2' / a comment"})) == usual
     longer = read(raw({"FIXED SHUNT": "2,'1',1,0,0,77"}))
     assert {*longer.warnings} - {*usual.warnings} == {"fixed shunt: 1 column is ignored (field 6)"}
-
-
-def test_a_stored_run_keeps_the_case_that_its_release_read(read):
-    text = raw(
-        {"LOAD": "3,'1',1,1,1,100,0,0,0,0,0,1,1,0,30,0,1,''", "BRANCH": line(1, 3, 0.2, "100,125,140") + ",1,0,1,1"}
-    )
-    grid = read(text, as_before=True).grid
-    assert (grid.buses[-1].demand_mw, grid.branches[0].ratings, grid.resources[0].saved_mw) == (100, Ratings(100), None)
 
 
 def test_a_swing_unit_without_a_range_holds_its_voltage(read):

@@ -84,7 +84,6 @@ def test_rules_reserves_and_emissions(tmp_path):
     assert raised("reserve-series-incomplete", case.diagnostics).subjects == ("Flex", "Lower")
     coal = case.grid.resources[0]
     assert (coal.ramp_mw_per_h, coal.saved_mw, coal.co2_t_per_mwh) == (120, 90, pytest.approx(0.907185))
-    assert read_case(tmp_path, as_before=True).commitment == Commitment()
 
 
 def test_the_folder_of_commitment_changes_only_what_it_names(tmp_path):

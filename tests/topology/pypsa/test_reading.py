@@ -14,7 +14,6 @@ from tests.topology.pypsa.support import WITHOUT_ADVICE, cost_of, network_at, op
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
-from topology.pypsa.early import read_as_early_release
 from topology.pypsa.reading import case_of_network
 
 pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
@@ -87,11 +86,6 @@ def test_piecewise_costs_and_a_controlled_phase_shifter(tmp_path):
 def test_a_network_costs_the_same_as_a_csv_folder(tmp_path, name):
     write_csv_folder(read_case(saved(tmp_path, name), plan=True), tmp_path / "own")
     assert cost_of(read_case(tmp_path / "own")) == pytest.approx(NETWORKS[name]["cost"])
-
-
-@pytest.mark.parametrize(("name", "cost"), [("varying_cop", 5400), ("low_voltage", 4600), ("exchange_schedule", 4850)])
-def test_stored_runs_of_early_releases_keep_their_reading(tmp_path, name, cost):
-    assert cost_of(read_as_early_release(saved(tmp_path, name))) == pytest.approx(cost)
 
 
 @pytest.mark.heavy(

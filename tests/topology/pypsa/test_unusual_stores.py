@@ -7,7 +7,6 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.markets.support.pypsa_networks import town
 from tests.topology.pypsa.support import HOURS, WITHOUT_ADVICE, network_at
-from topology.pypsa.reading import case_of_network
 
 pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 
@@ -23,7 +22,6 @@ def test_unusual_stores_need_no_plan():
     network.add("Store", "cavern", bus="town", e_nom=inf)
     result = ga.Study(network, plan="never", strict=True).simulate()
     assert result.totals["total_cost"] == pytest.approx(2 * (30 - 3 + 1) * 20, abs=0.01)
-    assert not case_of_network(network, "town", is_before_0_6=True).stores, "stored runs keep their case"
 
 
 def with_cavern(scale=1.0):
@@ -62,5 +60,3 @@ def test_a_store_takes_more_from_another_store_than_from_its_links():
     network.add("StorageUnit", "well", bus="tank", p_nom=100, max_hours=0, inflow=[64, 0, 0, 0, 0])
     cost = ga.Study(network).simulate().totals["production_cost"]
     assert cost == pytest.approx(100 * 210 - 16 * 0.6 * 200, abs=0.01)
-    cavern = next(row for row in case_of_network(network, "town", is_before_0_6=True).stores if row.id == "cavern")
-    assert (cavern.charge_mw, cavern.discharge_mw) == (14, 16), "stored runs keep their case"

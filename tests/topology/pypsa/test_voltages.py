@@ -57,11 +57,6 @@ def test_set_points_follow_their_series(tmp_path):
     network.generators_t.q_set["solar"] = [-0.005, 0.005]
     network.add("Load", "battery", bus="end", p_set=[-0.004, 0.002], q_set=[0.001, 0])
     assert confirmed_dispatch(network, tmp_path)["battery"].tolist() == [0.004, -0.002]
-    earlier = accepted(case_of_network(network, "lane", is_before_0_5=True), "lane")
-    assert not (earlier.reactive.ratios)
-    assert not (earlier.reactive.parts)
-    assert not (earlier.table.of_element("voltage_pu"))
-    assert len(earlier.reactive.unmodelled) == 2
 
 
 @pytest.mark.heavy

@@ -172,7 +172,7 @@ def test_a_download_as_series_csv_points_to_the_key():
 def test_a_run_resumes_without_its_files_but_not_with_changed_ones():
     prepare(ga.read_scenario("study.yaml"), RunFolder(Path("run")), resume=False)
     Path("sun.csv").write_text(PVGIS.replace("700.0", "701.0"))
-    with pytest.raises(ga.GridAccordError, match="another scenario"):
+    with pytest.raises(ga.GridAccordError, match="other values of series"):
         ga.run("study.yaml", "run", resume=True, in_process=True)
     Path("sun.csv").unlink()
     Path("grid/load.csv").unlink()
@@ -250,3 +250,15 @@ def test_a_download_that_is_renamed_to_series_gets_a_warning():
     assert any(
         "like a download in MWh, but its values were read as MW" in text for text in ga.read_case("grid").warnings
     )
+
+
+@pytest.mark.slow
+def test_other_libraries_begin_a_run_again_with_its_copies_of_lost_files():
+    prepare(ga.read_scenario("study.yaml"), RunFolder(Path("run")), resume=False)
+    manifest = Path("run/manifest.json")
+    manifest.write_text(manifest.read_text().replace('"highspy": "', '"highspy": "0.'))
+    Path("sun.csv").unlink()
+    result = ga.run("study.yaml", "run", resume=True, in_process=True)
+    assert result.dispatch["gas"].tolist() == pytest.approx(GAS_MW)
+    assert len([*Path("run").rglob("sun.csv")]) == 2
+    assert Path("run/earlier/1/consortium").is_dir()

@@ -26,7 +26,7 @@ from tests.topology.imports.raw_files import raw
 from topology import case_files
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow, StoreRow
-from topology.pypsa.reading import load_network
+from topology.pypsa.reading import pypsa_library
 from topology.pypsa.writing import write_pypsa
 
 MACHINERY = {
@@ -225,7 +225,7 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, usual_out
         write_pypsa(stored, folder / "stored.nc")
     if key == "extendable" and not (folder / "extendable.nc").exists():
         write_pypsa(replace(stored, stores=()), folder / "fixed.nc")
-        network = load_network(folder / "fixed.nc")
+        network = pypsa_library("").Network(folder / "fixed.nc")
         network.generators.loc["wind", ["p_nom_extendable", "p_nom_opt"]] = True, 20
         network.export_to_netcdf(folder / "extendable.nc")
 

@@ -119,10 +119,3 @@ def test_a_run_offers_the_true_cost_at_the_optimum_and_bounds_the_error_elsewher
     errors = [production_cost(curve, mw * 10**6) - 10 * mw - 0.1 * mw**2 for mw in range(300)]
     assert errors[60] == pytest.approx(0, abs=1e-4)
     assert float(re.search(r"at most (\S+) per hour", run.warnings[-1])[1]) == pytest.approx(2 * max(errors), rel=0.01)
-
-
-@pytest.mark.parametrize(("name", "steps"), [("quadratic_cost", 10), ("dcline_losses", 1)])
-def test_a_run_of_an_early_release_keeps_its_offers(tmp_path, name, steps):
-    market = stored_market(RunFolder(tmp_path), scenario(CASES / f"{name}.m"))
-    assert market.case.grid.convention == "pglib"
-    assert [len(one.curves[0].steps) for one in market.plans["1"].resources] == [steps, steps, 0]

@@ -7,7 +7,7 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.markets.support.textbook_cases import folder_of, market, rows
 from tests.gridaccord.support import gridaccord
-from topology.pypsa.reading import load_network, pypsa_library
+from topology.pypsa.reading import pypsa_library
 from topology.pypsa.writing import write_pypsa
 
 
@@ -130,5 +130,5 @@ def test_an_export_to_pypsa_keeps_emissions(tmp_path):
     assert ga.Study(tmp_path / "town.nc").simulate().emissions.sum().to_dict() == pytest.approx(
         {"coal": 150, "gas": 24, "wind": 0}
     )
-    cost, price = limited(load_network(tmp_path / "town.nc"), 150)
+    cost, price = limited(pypsa_library("").Network(tmp_path / "town.nc"), 150)
     assert [cost, price] == pytest.approx([20 + 110 * 20 + 80 * 50, 50])

@@ -8,10 +8,7 @@ from coordinator.interval.party.changed_grid import changed_grid, lines_of
 from coordinator.interval.statements.grids import BranchChange, GridChange
 from tests.gridaccord.markets.support.markets import market_of
 from tests.gridaccord.markets.support.payers import unit
-from tests.support.diagnostics import raised
-from topology.case_archive import as_before_0_7
 from topology.dc import build_dc_network
-from topology.plausibility import outage_warnings
 from topology.regions import cut_network
 
 
@@ -46,15 +43,8 @@ def case():
     return in_series(-0.004).study().case.operated_with((), True)
 
 
-def test_a_stored_run_counts_zero(case):
-    grid = as_before_0_7(case).grid
-    network = build_dc_network(grid)
-    assert network.resistance[1] == 0
-    assert raised("negative-resistance", outage_warnings(grid, network)).subjects == ("second",)
-
-
 def test_a_grid_change_needs_the_mark_that_earlier_releases_refuse(case):
-    cut = cut_network(build_dc_network(as_before_0_7(case).grid), "AAA")
+    cut = cut_network(build_dc_network(in_series(0).study().case.operated_with((), True).grid), "AAA")
     model = lines_of(build_dc_network(case.grid))["second"].model
 
     def after(branch):
@@ -64,5 +54,4 @@ def test_a_grid_change_needs_the_mark_that_earlier_releases_refuse(case):
         return round(second / first, 3), [*changed.skipped]
 
     assert after(BranchChange("second", model=model)) == (-0.4, [])
-    assert after(BranchChange("second", model=model).without_negative_resistance()) == (0, [])
     assert after(BranchChange("second", model=replace(model, is_signed=False))) == (0, ["work"])

@@ -62,7 +62,7 @@ def test_an_idle_line_can_hide_a_cheaper_optimum():
 
 def test_an_earlier_region_without_consumers_names_the_surplus_in_its_rent(run_of_version_5):
     """The north has half of 0.05 * 102.6**2 / 100 MW of losses, at 50 for two hours."""
-    run = run_of_version_5(with_losses(90, 0))
+    run = run_of_version_5("no_consumers")
     rent = run.totals["congestion_rent_eur"]
     assert rent == pytest.approx(263, 0.06)
     assert run.warnings[0].startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
@@ -81,7 +81,7 @@ def test_only_an_earlier_run_refunds_losses_that_the_positions_have_not_paid(run
     study = market.study().simulate()
     assert study.totals[["congestion_rent", "loss_refund"]].tolist() == pytest.approx([0, 567], rel=0.05, abs=0.02)
     assert not study.warnings
-    run = run_of_version_5(market)
+    run = run_of_version_5("deviation")
     assert run.totals["congestion_rent_eur"] == pytest.approx(-2577, rel=0.1)
     text = raised("loss-deficit-in-rent", run.diagnostics)
     assert float(text.split()[2].replace(",", "")) == pytest.approx(-run.totals["congestion_rent_eur"], rel=0.03)
@@ -89,8 +89,7 @@ def test_only_an_earlier_run_refunds_losses_that_the_positions_have_not_paid(run
 
 def test_an_earlier_run_names_its_deficit_from_losses_at_negative_prices(run_of_version_5):
     """The line loses 5.26 MW for two hours, at about -21."""
-    market = with_losses(90, 10)
-    run = run_of_version_5(market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-20, 90])))
+    run = run_of_version_5("negative_prices")
     assert run.totals["operator_deficit_eur"] == pytest.approx(222, rel=0.06)
     assert "at negative prices" in raised("loss-deficit-in-rent", run.diagnostics)
 
@@ -103,9 +102,9 @@ def test_a_feeder_buys_the_losses_of_its_reactive_power_too(tmp_path):
     assert not texts
 
 
-def test_an_earlier_feeder_names_the_losses_that_it_does_not_buy(tmp_path, run_of_version_5):
+def test_an_earlier_feeder_names_the_losses_that_it_does_not_buy(run_of_version_5):
     """The market buys only 0.02 * 1.94**2 = 0.075 MW."""
-    run = run_of_version_5(lane(tmp_path, 1, 0.9).with_keys(losses=True))
+    run = run_of_version_5("feeder")
     assert float(raised("unbought-feeder-losses", run.diagnostics).split()[2]) == pytest.approx(0.030, abs=0.001)
 
 

@@ -70,11 +70,9 @@ def test_a_unit_that_follows_the_weather_holds_none():
 
 
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
-@pytest.mark.parametrize("is_before_0_9", [False, True])
-def test_a_stored_run_keeps_its_holders(stage, is_before_0_9):
+def test_a_stored_run_keeps_its_holders(stage):
     study = beside_planned_coal(stage).study()
-    releases = {f"is_before_0_{number}": False for number in range(5, 9)}
-    choices = scenario_market.Choices("matpower", {}, None, is_before_0_9=is_before_0_9, **releases)
+    choices = scenario_market.Choices("matpower", {}, None)
     market = scenario_market.market_of(study.scenario, study.case, choices=choices, with_plans=False)
     (day,) = (market.ahead or market).region_days(0, 2).values()
-    assert [*day.without_reserve] == ["idle"] * is_before_0_9
+    assert not day.without_reserve

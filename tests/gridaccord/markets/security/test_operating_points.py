@@ -118,7 +118,6 @@ def test_files_beside_a_case_lose_nothing_silently(tmp_path):
     (tmp_path / "commitment/units.csv").write_text("id,min_up_h\ngen1,3\n")
     (rules,) = read_case(case).commitment.units
     assert (rules.min_up_h, rules.start_costs, rules.stop_cost) == (3, ((0, 400),), 300)
-    assert read_case(case, is_before_0_6=True).commitment.units[0].stop_cost == 0
     assert raised("available-capped", read_case(case).diagnostics).subjects == ("gen2",)
 
 

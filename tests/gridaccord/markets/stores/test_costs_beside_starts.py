@@ -1,13 +1,8 @@
 """A battery can cover a peak of 5 MW, and so avoid a start that costs 5,000."""
 
-from dataclasses import replace
-
 import pytest
 
-from gridaccord.scenario.market import market_of as scenario_market
-from gridaccord.scenario.market_stages import DayPlanner
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows
-from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 COAL = {"coal": ("a", "coal", 0, 105, 1, 20)}
@@ -66,14 +61,6 @@ def test_a_plant_with_a_heat_tank_saves_the_start(key):
     assert cost_of(without_battery({}).with_keys(chp_plants=[plant]), key) == pytest.approx(
         20 * 405 + 50 * 5, abs=0.002
     )
-
-
-def test_a_chain_of_an_earlier_release_cannot_move_the_battery_and_says_so():
-    study = town(WEAR).with_keys(commitment=True).study()
-    market = scenario_market(study.scenario, study.case, on_chains=False, with_plans=False)
-    (day,) = DayPlanner(replace(market, planning=market.planning._replace(is_before_0_8=True))).planned_days()
-    diagnostic = raised("store-outside-plan", list(day.warnings))
-    assert (diagnostic.kind, diagnostic.subjects) == ("inexact_result", ("storage-battery",))
 
 
 @pytest.mark.slow

@@ -4,7 +4,6 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from actors.fleet.plan import Target
 from benchmarks.values.markets import write_markets
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS
@@ -76,11 +75,6 @@ def test_a_bidding_feeder_with_losses_has_that_price_too():
 def test_both_hours_have_the_price_of_the_hour_without_a_limit(grid_prices, initial_mwh, demand_mw, price, limit):
     result = lane(grid_prices, initial_mwh, demand_mw, **limit).with_keys(voltage=True).study().simulate()
     assert result.prices["lane"].tolist()[:2] == pytest.approx([price] * 2, abs=CENT)
-
-
-def test_a_target_without_a_tolerance_has_the_text_from_which_earlier_runs_took_their_digest():
-    assert repr(Target(1, 2, 3, 4, 5, 6, 7, 8)).endswith("highest_micro_per_mwh=7, lowest_micro_per_mwh=8)")
-    assert "tolerance_w=9, until_bound=-1" in repr(Target(1, 2, 3, 4, 5, 6, 7, 8, 9, -1))
 
 
 @pytest.mark.parametrize("excess_w", [15, 25, 40])

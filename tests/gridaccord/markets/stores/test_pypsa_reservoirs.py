@@ -1,13 +1,11 @@
 """The reservoirs and cycles of PyPSA's networks give the values that are worked out by hand."""
 
-import json
-
 import pytest
 
 import gridaccord as ga
 from benchmarks.seasonal import seasonal_network
 from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_case
 from gridaccord.scenario.look_ahead import outlook
 from gridaccord.simulation import cycles
@@ -131,7 +129,7 @@ def test_a_case_in_csv_files_keeps_its_cyclic_stores(tmp_path):
     assert cost_and_shed(ga.Study(tmp_path)) == (240 * 50, 0)
 
 
-def test_a_run_closes_the_cycle_but_one_of_an_earlier_release_keeps_its_case(tmp_path):
+def test_a_run_closes_the_cycle_in_its_stored_case(tmp_path):
     with_dam(with_double_line(town()), [0, 0, 80, 80]).export_to_netcdf(tmp_path / "town.nc")
     file = tmp_path / "town.yaml"
     file.write_text(
@@ -143,11 +141,6 @@ def test_a_run_closes_the_cycle_but_one_of_an_earlier_release_keeps_its_case(tmp
     case = stored_case(folder, scenario)
     assert [line.ratings.normal_mw for line in case.grid.branches] == [40, 40]
     assert (case.refilled, case.stores[0].initial_mwh > 0) == ({"dam"}, True)
-    manifest = {key: value for key, value in folder.manifest().items() if key != CASE_FILES}
-    (folder.path / "manifest.json").write_text(json.dumps(manifest))
-    case = stored_case(folder, scenario)
-    assert [line.ratings.normal_mw for line in case.grid.branches] == [80, 20]
-    assert (case.refilled, case.stores[0].initial_mwh, case.stores[0].cyclic) == (set(), 0, False)
 
 
 @pytest.mark.heavy

@@ -20,4 +20,4 @@ def test_a_store_pays_uplift_only_in_an_earlier_run(run_of_version_5):
     assert study.payments["storage-lake"].sum() == pytest.approx(50, abs=0.01)
     assert study.side_payments["load-a"].sum() == pytest.approx(-2500, abs=0.01)
     assert not study.warnings
-    assert raised("store-uplift", run_of_version_5(market).diagnostics).startswith("stores pay 100 of uplift")
+    assert raised("store-uplift", run_of_version_5("store_uplift").diagnostics).startswith("stores pay 100 of uplift")

@@ -23,7 +23,7 @@ EDITS = {
     f"{CHAINS}/north/grid.json": (b'"a"', b'"z"'),
     f"{CHAINS}/north/region.secret": (b"", b"x"),
     "case.npz": (b"PK", b"KP"),
-    "market.json": (b'"is_before_0_5": false', b'"is_before_0_5": true'),
+    "market.json": (b'"part": null', b'"part": [0, 1]'),
     "stores.json": (b"10000000", b"20000000"),
     "manifest.json": (b'"config_hash": "', b'"config_hash": "0'),
 }
@@ -115,14 +115,12 @@ def test_no_market_starts_on_a_changed_file(tmp_path, monkeypatch, name, change,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [6, 7])
-def test_validators_bind_the_files_that_genesis_lacks_from_version_7_on(tmp_path, monkeypatch, version):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", version)
+def test_validators_bind_the_files_that_genesis_lacks(tmp_path, monkeypatch):
     monkeypatch.setattr("coordinator.node.setup.founding.documents.genesis_parameters", lambda files: {})
     verification = ga.run(small(tmp_path, batteries=[]), tmp_path / "run").verification
     assert verification.passed
-    assert ("the ratings and grids of hub, north, south are taken on trust" in verification.on_trust) == (version == 6)
-    assert bool(verification.on_trust) == ("does not bind" in verification.joint_optimum.claim) == (version == 6)
+    assert not verification.on_trust
+    assert "does not bind" not in verification.joint_optimum.claim
 
 
 def test_only_a_quorum_binds_a_file_and_nobody_replaces_it():

@@ -200,9 +200,9 @@ def test_a_resumed_run_keeps_its_sound_parts_and_refuses_other_inputs(scenario, 
         "part 1 is verified",
     ]
     assert_same(divided, result)
-    with pytest.raises(ga.GridAccordError, match="its run in parts began with other values of part_days"):
+    with pytest.raises(ga.GridAccordError, match="its run began with other values of part_days"):
         run(scenario, copy.path, part_days=2, resume=True)
-    with pytest.raises(ga.GridAccordError, match="belongs to another scenario; give the scenario and the `--part"):
+    with pytest.raises(ga.GridAccordError, match="its run began with other values of part_days"):
         run(scenario, copy.path, resume=True)
     with pytest.raises(FileExistsError, match="--resume"):
         run(scenario, copy.path, part_days=1)
@@ -217,7 +217,7 @@ def test_other_versions_begin_again_and_a_failed_part_leaves_a_run_without_a_rep
     monkeypatch.setattr(running, "_trade_part", fail)
     with pytest.raises(ga.GridAccordError, match=r"part-runs/0: the disk is full; the other parts are kept"):
         run(scenario, copy.path, part_days=1, resume=True)
-    assert (copy.path / "part-runs/earlier/1/2/report.html").is_file()
+    assert (copy.path / "earlier/1/part-runs/2/report.html").is_file()
     with pytest.raises(ga.GridAccordError, match="this run lacks some of its parts; continue it with"):
         create_report(copy.path, quiet)
 

@@ -27,7 +27,6 @@ def test_changes_give_rates_and_a_written_case_keeps_them(tmp_path):
     ]
     write_csv_folder(Study(two_towns(), changes=changes).case, tmp_path)
     assert rates(read_case(tmp_path)) == {"gas": (0.3, 3), "tie": (0.1, 2), "second": (0.1, 2), "dc": (0.5, 7)}
-    assert not rates(read_case(tmp_path, is_before_0_5=True))
 
 
 def test_the_tables_of_rts_gmlc_have_rates(tmp_path):
@@ -38,7 +37,6 @@ def test_the_tables_of_rts_gmlc_have_rates(tmp_path):
     }
     folder = written(tmp_path, LEAST | tables)
     assert rates(read_case(folder)) == {"coal": (0.04, 40), "ns": (8 / 8768, 16), "dc": (2 / 8762, 10)}
-    assert not rates(read_case(folder, is_before_0_5=True))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,52 @@
+"""Applies the rule of `studies.resuming` to a run that is resumed, with or without parts.
+
+Only the versions that began a run continue it. So no release has to make the market of another one again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import cast
+
+from pydantic import JsonValue
+
+from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
+from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
+
+_KIND = FolderKind("run")
+
+
+def ready_to_resume(folder: RunFolder, scenario: Scenario, say: Callable[[str], None]) -> Scenario:
+    """Leave a folder that this release can continue, and return the scenario for it. Raises ConfigurationError.
+
+    A run of other versions moves whole, with its ledgers, keys and parts, and a new one begins in its place.
+    """
+    scenario = folder.with_gone_files(scenario)
+    start = how_to_start(folder.path, _KIND, scenario.identity, partial(_origin, folder, scenario), resume=True)
+    if start is Start.AGAIN:
+        scenario.read_case()  # If this release cannot read the case, the run stays where its own release finds it.
+        earlier = set_aside(folder.path, _KIND, say)
+        scenario = scenario.with_series_at(partial(_moved, folder.path.resolve(), earlier.resolve()))
+    if start is not Start.CONTINUE:
+        folder.begin(scenario, again=True)
+    return scenario
+
+
+def _origin(folder: RunFolder, scenario: Scenario) -> Origin | None:
+    """Return the origin of a run. Its manifest has only a hash of the inputs, so `scenario.yaml` says what differs."""
+    manifest = folder.manifest()
+    if "config_hash" not in manifest:
+        return None
+    file = folder.path / "scenario.yaml"
+    # A kill can leave a manifest without this file, as a run begins or moves.
+    if manifest["config_hash"] == scenario.config_hash or not file.is_file():
+        return Origin(scenario.identity, folder.versions())
+    inputs = read_scenario(file).identity
+    return Origin(inputs | {"case": cast(JsonValue, manifest.get(CASE_FILES, inputs["case"]))}, folder.versions())
+
+
+def _moved(run: Path, earlier: Path, file: Path) -> Path:
+    return earlier / file.relative_to(run) if file.is_relative_to(run) and not file.exists() else file
