@@ -361,7 +361,7 @@ class StateTree:
         return StateProof(tuple(node.bit for node in path), siblings, leaf.key, value_hash(salt, leaf.value), shown)
 
 
-def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof, salt_size: int = SALT_SIZE) -> None:
+def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof) -> None:
     """Raise OpeningError unless the proof shows that a key has this value, or is absent if `value` is None."""
     if proof.leaf_key is None:
         if root != EMPTY_ROOT or proof.bits or value is not None:
@@ -369,8 +369,8 @@ def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof
         return
     if value is None and (proof.leaf_key == key or proof.salt != NO_SALT):
         raise OpeningError("expected a proof of absence, but this is a proof of inclusion")
-    if len(proof.salt) != salt_size:
-        raise OpeningError(f"the salt must have {salt_size} bytes; otherwise it is unclear where the value begins")
+    if len(proof.salt) != SALT_SIZE:
+        raise OpeningError(f"the salt must have {SALT_SIZE} bytes; otherwise it is unclear where the value begins")
     if value is not None and (proof.leaf_key != key or proof.leaf_value_hash != value_hash(proof.salt, value)):
         raise OpeningError("the proof is for another entry")
     _verify_path(root, key, proof)
