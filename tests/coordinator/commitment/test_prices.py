@@ -48,20 +48,19 @@ def prices(day):
     return {name: [price / M for price in own] for name, own in pairs}
 
 
+def with_charges(priced, number, real_time_price):
+    """Return the payments of an hour in which a region's own demand pays its bill for reserves."""
+    payers = ReserveCharges(priced, None, number * 3600, 3600, lambda _, power_w: max(0, -power_w))
+    shares_micro = payers.shares_micro({part.subject: part.amount_micro for part in payers.parts({}, 0)})
+    return payments(priced, number * 3600, 3600, real_time_price, reserve_shares_micro=shares_micro)
+
+
 def paid(day, field, real_time=lambda site, number: 0):
     """Return a part of the payments of the whole day, by resource."""
     found = Counter()
     for priced in results(day):
         for number in range(len(day.intervals)):
-            payers = ReserveCharges(priced, None, number * 3600, 3600, lambda _, power_w: max(0, -power_w))
-            amounts_micro = {part.subject: part.amount_micro for part in payers.parts({}, 0)}
-            own = payments(
-                priced,
-                number * 3600,
-                3600,
-                lambda one, at=number: real_time(one.site, at) * M << PRICE_BITS,
-                reserve_shares_micro=payers.shares_micro(amounts_micro),
-            )
+            own = with_charges(priced, number, lambda one, at=number: real_time(one.site, at) * M << PRICE_BITS)
             found.update({name: getattr(payment, field) / M for name, payment in own.items()})
     return found
 
@@ -234,7 +233,7 @@ def test_random_days_have_a_certificate_and_their_money_adds_up(tmp_path, seed):
     for (region, planned), priced in zip(day.stage.planned.items(), results(day), strict=True):
         check_region(day.inputs[region].assets, planned.plan, priced, RULES)
         for number in range(len(day.intervals)) if seed != 2 else ():
-            own = sum(one.total for one in payments(priced, number * 3600, 3600, lambda _: 0).values())
+            own = sum(one.total for one in with_charges(priced, number, lambda _: 0).values())
             worth = worth_of_part(terms, terms.parts[terms.regions.index(region)], number)
             assert own / M == pytest.approx(worth / M**2, abs=0.2), "a region gets what it pays its resources"
     assert paid(day, "reserve").total() + paid(day, "reserve_charge").total() == pytest.approx(0, abs=0.01)
