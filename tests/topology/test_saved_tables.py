@@ -8,6 +8,7 @@ from tests.gridaccord.support import gridaccord
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
+from topology.tables.text import Notation, decoded
 
 BUSES = "id,demand_mw,name\nnorth,0.5,Nord\nsouth,1200,Süd\n"
 SYSTEM = "key,value\nbase_mva,100\n"
@@ -34,7 +35,8 @@ def read(tmp_path):
 @pytest.mark.parametrize(
     "saved",
     [
-        *(BUSES.encode(name) for name in ("cp1252", "utf-16", "utf-16-le", "utf-16-be", "utf-8-sig")),
+        *(BUSES.encode(name) for name in ("cp1252", "utf-16", "utf-32", "utf-8-sig")),
+        f"\ufeff{BUSES}".encode("utf-16-be"),
         BUSES.replace("\n", "\r"),
         BUSES.replace(",", "\t"),
         BUSES.replace(",", " , "),
@@ -56,6 +58,10 @@ def test_a_saved_table_equals_the_clean_one(read, saved):
 @pytest.mark.parametrize(
     ("saved", "cause"),
     [
+        *((BUSES.encode(name), "UTF-16 without a byte order mark") for name in ("utf-16-le", "utf-16-be")),
+        (BUSES.encode("utf-16")[:-1], "is not text in utf-16le"),
+        (b"\xef\xbb\xbf" + BUSES.encode("cp1252"), "is not text in utf-8"),
+        (BUSES.replace("ü", "ť").encode("cp1250"), "is not text in utf-8 or cp1252.*set encoding"),
         ("id;demand_mw\nnorth;0\nsouth;1.200\n", "line 3: demand_mw '1.200' can mean 1.2 or 1200.*system.csv"),
         ('id,demand_mw\nnorth,0\nsouth,"1,200"\n', "can mean 1.2 or 1200"),
         ('id,demand_mw\nnorth,"0,5"\nsouth,1.200\n', "can mean 1.2 or 1200"),
@@ -195,3 +201,16 @@ def test_names_stay_text_in_spreadsheets(read, tmp_path):
     for folder in ("results", "copy"):
         lines = [line for file in (tmp_path / folder).rglob("*.csv") for line in file.read_text().splitlines()]
         assert {cell for line in lines for cell in line.split(",") if {"=", "@"} & {*cell}} == {"'=1+1", "'@unit"}
+
+
+@pytest.mark.parametrize(("encoding", "name"), [(None, "£ód\xa0"), ("CP1250", "Łód\xa0"), ("macintosh", "£Ûd†")])
+def test_only_the_user_chooses_the_code_page(encoding, name):
+    """Neither a declaration in the file nor a library that guesses encodings has a say."""
+    content = b'<?xml encoding="koi8-r"?>\xa3\xf3d\xa0'
+    read = decoded(content, "file", Notation(encoding=encoding))
+    assert (read.text[-4:], bool(read.warnings)) == (name, encoding is None)
+
+
+def test_a_file_with_only_a_mark_is_empty(caplog):
+    assert decoded(b"\xef\xbb\xbf", "file", Notation()).text == ""
+    assert not caplog.records

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from topology.errors import GridError
-from topology.tables.text import Notation, encoding_of, read_bytes
+from topology.tables.text import read_bytes
 
 SAVE_AGAIN = "save the network with to_json of pandapower 2 or later"
 SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
@@ -92,9 +92,8 @@ class Tables(dict[str, list[Element]]):
 def read_elements(path: Path) -> Tables:
     """Return the rows of each table, except for results. Raises GridError."""
     source, content = str(path), read_bytes(path)
-    text = content.decode(encoding_of(content, source, Notation())[0])
     try:
-        net = unwrapped(json.loads(text))
+        net = unwrapped(json.loads(content))
         tables = {
             kind: _elements(source, kind, unwrapped(table))
             for kind, table in net.items()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,6 +25,7 @@ from topology.matpower.interfaces import interface_warnings, read_interfaces
 from topology.matpower.reserves import read_reserves
 from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
+from topology.tables.text import Notation, decoded
 from topology.validation import Element, label, validate_source
 
 _REQUIRED = ("version", "baseMVA", "bus", "gen", "branch")
@@ -108,9 +108,9 @@ def _text(path: Path) -> str:
     except OSError as error:
         problem = f"cannot be read ({error.strerror})"
         raise GridError(str(path), "", problem, "give the path of a MATPOWER .m file") from None
-    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    # Bytes of other encodings are harmless in comments and names. In a table, they cause an error.
-    return re.sub(r"\r\n?", "\n", content.decode(encoding, errors="replace")).replace("\N{NO-BREAK SPACE}", " ")
+    # Any code page is harmless in comments and names, which have no effect. In a table, a letter causes an error.
+    text = decoded(content, str(path), Notation(encoding="latin-1")).text
+    return re.sub(r"\r\n?", "\n", text).replace("\N{NO-BREAK SPACE}", " ")
 
 
 def _in_format_2(source: str, fields: Fields) -> Fields:

@@ -26,8 +26,10 @@ from gridaccord_base.diagnostics import Diagnostic
 from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
 from topology.tables.numbers import CellError, NumberReader, meanings
-from topology.tables.text import LARGEST_BYTES, Notation, cleaned, encoding_of, keyword, read_bytes
+from topology.tables.text import LARGEST_BYTES, Decoded, Notation, cleaned, decoded, keyword, read_bytes
 
+_BLOCK = re.compile(r"(?s).{1,1000000}[^\n]*\n?")
+"""Some whole lines. A stream of the whole text would take four bytes for each character."""
 HEADER_WITHIN_LINES = 50
 _SEPARATORS = ("\t", ";", "|", ",")
 _REMEMBERED_TEXTS = 50_000
@@ -185,15 +187,16 @@ def read_table(
     path: Path, find_header: HeaderFinder, notation: Notation | None = None, largest_bytes: int = LARGEST_BYTES
 ) -> Table:
     """Read a file. Raises GridError."""
-    return parse_table(read_bytes(path, largest_bytes), str(path), find_header, notation or Notation())
+    notation = notation or Notation()
+    return parse_table(decoded(read_bytes(path, largest_bytes), str(path), notation), str(path), find_header, notation)
 
 
 def parse_table(
-    content: bytes, source: str, find_header: HeaderFinder, notation: Notation, *, skip_broken: bool = False
+    content: Decoded, source: str, find_header: HeaderFinder, notation: Notation, *, skip_broken: bool = False
 ) -> Table:
     """Read the content of a file. `skip_broken` leaves out rows with too few or too many cells, as logs have them."""
-    encoding, warnings = encoding_of(content, source, notation)
-    stream = io.TextIOWrapper(io.BytesIO(content), encoding, newline=None)
+    warnings = content.warnings
+    stream = chain.from_iterable(io.StringIO(block[0], newline=None) for block in _BLOCK.finditer(content.text))
     head = list(islice(stream, HEADER_WITHIN_LINES))
     separator, header = _layout(head, find_header, source)
     records = _records(chain(head[header.position :], stream), separator, header.position, source)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
+import logging
 import re
 import unicodedata
 from pathlib import Path
@@ -18,11 +18,6 @@ DateOrder = Literal["dmy", "mdy"]
 LARGEST_TEXT_BYTES = 500_000_000
 LARGEST_BYTES = 2_000_000_000
 """The limit for the tables and archives of a case."""
-_BYTE_ORDER_MARKS = (
-    ((codecs.BOM_UTF8,), "utf-8-sig"),
-    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
-    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
-)
 _WORKBOOKS_AND_ARCHIVES = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
 _FORMULA = re.compile(r"(?![-+]\d+(\.\d+)?$)'*(\s*[-+=@]|[\t\r])")
 
@@ -57,28 +52,40 @@ def read_bytes(path: Path, largest_bytes: int = LARGEST_TEXT_BYTES) -> bytes:
         raise GridError(str(path), "", f"cannot be read ({error.strerror})", "give a readable file") from None
 
 
-def encoding_of(content: bytes, source: str, notation: Notation) -> tuple[str, tuple[Diagnostic, ...]]:
-    """Return an encoding that decodes all of the content, and a warning if it had to be assumed."""
+class Decoded(NamedTuple):
+    """The text of a file, and a warning if its encoding had to be assumed. `mark` is its byte order mark, if any."""
+
+    text: str
+    encoding: str = "utf-8"
+    mark: bytes = b""
+    warnings: tuple[Diagnostic, ...] = ()
+
+
+def decoded(content: bytes, source: str, notation: Notation) -> Decoded:
+    """Return the text in the encoding that its mark shows, in UTF-8, or in the user's code page. Raises GridError."""
     if content.startswith(_WORKBOOKS_AND_ARCHIVES):
         raise GridError(source, "", "is a workbook or an archive", "save the table as CSV, or unpack it")
+    if b"\0\0" in (content[0:4:2], content[1:4:2]):
+        raise GridError(source, "", "seems to be UTF-16 without a byte order mark", "save it in UTF-8")
+    if content.isascii():
+        return Decoded(content.decode())
+    # This import takes a tenth of the time of `clear`, and most files need none.
+    from bs4 import UnicodeDammit
+
+    logging.getLogger("bs4.dammit").setLevel(logging.ERROR)  # It takes an empty text for a damaged one.
+    candidates = ["utf-8", notation.encoding or "cp1252"]
+    # Latin-1 decodes any bytes. So the library never comes to its guesses, which depend on other installed libraries.
+    read = UnicodeDammit(content, user_encodings=[*candidates, "latin-1"])
+    accepted = [marked] if (marked := read.detector.sniffed_encoding) else candidates
     remedy = notation.remedy("save it as CSV in UTF-8", "encoding", "cp1250 (for example)")
-    shown = [name for marks, name in _BYTE_ORDER_MARKS if content.startswith(marks)][:1]
-    if not shown and b"\0\0" in (content[0:4:2], content[1:4:2]):
-        shown = ["utf-16-le" if content[0] else "utf-16-be"]
-    candidates = shown or ["utf-8", notation.encoding or "cp1252"]
-    for name in candidates:
-        try:
-            content.decode(name)
-        except UnicodeError:
-            continue
-        except LookupError:
-            raise GridError(source, "", f"the encoding {name!r} is unknown", remedy) from None
-        if name == "cp1252" and not notation.encoding:
-            file = Path(source).name
-            problem = f"{file} is not UTF-8 and was read as cp1252"
-            return name, (codes.ENCODING_ASSUMED(problem, [file], f"if names look wrong, {remedy}"),)
-        return name, ()
-    raise GridError(source, "", f"is not text in {' or '.join(candidates)}", remedy)
+    if not read.original_encoding or read.original_encoding not in map(read.find_codec, accepted):
+        raise GridError(source, "", f"is not text in {' or '.join(accepted)}", remedy)
+    text = Decoded(read.unicode_markup or "", read.original_encoding, content[: len(content) - len(read.markup)])
+    if text.encoding != "cp1252" or notation.encoding:
+        return text
+    file = Path(source).name
+    problem = f"{file} is not UTF-8 and was read as cp1252"
+    return text._replace(warnings=(codes.ENCODING_ASSUMED(problem, [file], f"if names look wrong, {remedy}"),))
 
 
 def as_text(cell: str) -> str:

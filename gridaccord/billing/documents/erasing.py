@@ -17,7 +17,7 @@ from gridaccord.billing.invoices.findings import DIAGNOSTICS, Findings
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.payments import payment_subject
 from topology.tables.table import header_with, is_notes, parse_table
-from topology.tables.text import Notation, cleaned, encoding_of, read_bytes
+from topology.tables.text import Notation, cleaned, decoded, read_bytes
 
 _PERSONAL = ("name", "address", *CONTACT_COLUMNS)
 
@@ -62,10 +62,9 @@ def _forget_diagnostics(folder: Path, ledger: Ledger, customer: str) -> None:
 
 def _without_names(file: Path, customer: str) -> bytes:
     """Return a table without the name, address and notes in a customer's rows. All other lines keep their text."""
-    content = read_bytes(file)
+    content = decoded(read_bytes(file), str(file), Notation())
     table = parse_table(content, str(file), header_with(("customer", *_PERSONAL)), Notation())
-    encoding, _ = encoding_of(content, str(file), Notation())
-    lines, done = io.StringIO(content.decode(encoding), newline="").readlines(), table.header_line
+    lines, done = io.StringIO(content.text, newline="").readlines(), table.header_line
     blank = {place for place, key in enumerate(table.keys) if key in _PERSONAL or is_notes(key)}
     text, column = io.StringIO("", newline=""), table.position("customer")
     text.writelines(lines[:done])
@@ -77,4 +76,4 @@ def _without_names(file: Path, customer: str) -> bytes:
             writer.writerow("" if place in blank else cell for place, cell in enumerate(cells))
         else:
             text.writelines(own)
-    return text.getvalue().encode(encoding)
+    return content.mark + text.getvalue().encode(content.encoding)

@@ -26,7 +26,7 @@ from topology.series import SECONDS_PER_HOUR
 from topology.tables.clock import zone_of
 from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Table, parse_table
-from topology.tables.text import DateOrder, Notation
+from topology.tables.text import DateOrder, Notation, decoded
 from topology.tables.times import TimeReader
 
 _SHORT_BYTES, _LONG_BYTES = 2048, 1 << 20
@@ -67,10 +67,11 @@ def _ends(path: Path, size_bytes: int) -> bytes:
 @lru_cache(maxsize=4)
 def _table(content: bytes, source: str, notation: Notation) -> Table:
     """Parse a log, only once for all the meters that share it."""
-    head = content[:_SHORT_BYTES].decode("utf-8-sig", errors="replace")
+    read = decoded(content, source, notation)
+    head = read.text[:_SHORT_BYTES]
     if is_nem(head) or head.startswith("<"):
         raise GridError(source, "", "is a NEM12 or Green Button file", "use `gridaccord readings import`")
-    return parse_table(content, source, find_header, notation, skip_broken=True)
+    return parse_table(read, source, find_header, notation, skip_broken=True)
 
 
 class Log:

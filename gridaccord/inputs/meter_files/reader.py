@@ -17,12 +17,12 @@ from gridaccord.inputs.meter_files.series import MeterFile, MeterFormat
 from gridaccord.inputs.meter_files.tabular import read_tabular
 from topology.errors import GridError
 from topology.tables.table import Header, Table, parse_table
-from topology.tables.text import encoding_of, keyword, read_bytes
+from topology.tables.text import Decoded, decoded, keyword, read_bytes
 
 LARGEST_BYTES = 500_000_000
-_HEAD_BYTES = 4096
+_HEAD_CHARACTERS = 4096
 _GREEN_BUTTON = "Green Button"
-_UNNAMED_QUALITY = b";rechnerisch ermittelt"
+_UNNAMED_QUALITY = ";rechnerisch ermittelt"
 """Wiener Netze marks substitute values like this, in a column without a name."""
 
 
@@ -42,16 +42,15 @@ class OpenedFile:
         self._source, self.form = str(path), form
         if path.is_file():
             _check_size(path.stat().st_size, self._source)
-        content = _unpacked(read_bytes(path), self._source)
-        encoding, _ = encoding_of(content, self._source, form.notation)
-        head = content[:_HEAD_BYTES].decode(encoding, errors="replace")
+        content = decoded(_unpacked(read_bytes(path), self._source), self._source, form.notation)
+        head = content.text[:_HEAD_CHARACTERS]
         self._content: str | Table
         if head.lstrip().startswith("<") or is_nem(head):
-            self._content = content.decode(encoding)
+            self._content = content.text
             self.header = _GREEN_BUTTON if head.lstrip().startswith("<") else "NEM"
         else:
             if has_blocks(head):
-                content = joined_blocks(content.decode(encoding), self._source).encode(encoding)
+                content = content._replace(text=joined_blocks(content.text, self._source))
             self._content = with_preamble(without_sums(_table(content, self._source, form)))
             self.header = ", ".join(keyword(name.encode("ascii", "ignore").decode()) for name in self._content.names)
 
@@ -72,7 +71,7 @@ class OpenedFile:
         return found
 
 
-def _table(content: bytes, source: str, form: MeterFormat) -> Table:
+def _table(content: Decoded, source: str, form: MeterFormat) -> Table:
     def with_quality(rows: Sequence[Sequence[str]]) -> Header | None:
         header = find_header(rows)
         return header._replace(next_name="quality") if header else None
@@ -80,7 +79,7 @@ def _table(content: bytes, source: str, form: MeterFormat) -> Table:
     try:
         return parse_table(content, source, find_header, form.notation)
     except GridError:
-        if _UNNAMED_QUALITY not in content:
+        if _UNNAMED_QUALITY not in content.text:
             raise
     return parse_table(content, source, with_quality, form.notation)
 

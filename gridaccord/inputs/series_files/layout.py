@@ -11,7 +11,7 @@ from typing import NamedTuple
 from gridaccord.inputs.meter_files.words import MISSING, TIME, words_of
 from topology.tables.numbers import meanings
 from topology.tables.table import Header, Table, header_with, parse_table
-from topology.tables.text import DateOrder, DecimalMark, Notation, encoding_of
+from topology.tables.text import DateOrder, DecimalMark, Notation, decoded
 from topology.tables.times import is_time
 
 NO_VALUE = MISSING | {"n/e"}
@@ -55,11 +55,11 @@ class Download(NamedTuple):
 @lru_cache(1)
 def parse_download(content: bytes, source: str, notation: Notation) -> Download:
     """Read the content of a file. The entries for its many columns share the result. Raises GridError."""
-    encoding, warnings = encoding_of(content, source, notation)
-    lines = re.split(r"\r\n?|\n", content.decode(encoding))
+    read = decoded(content, source, notation)
+    lines = re.split(r"\r\n?|\n", read.text)
     lines[0] = _ZONE_WITHOUT_CELLS.sub(r"\1", lines[0])
     end = _end_of_table(lines)
-    table = parse_table("\n".join(lines[:end]).encode(), source, _find_header, notation)
+    table = parse_table(read._replace(text="\n".join(lines[:end])), source, _find_header, notation)
     if len(table) and not _NUMBER.search(" ".join(units := table.row(0))):
         names = tuple(f"{name} {unit}".strip() for name, unit in zip(table.names, units, strict=True))
         table = replace(table.only(slice(1, None)), names=names)
@@ -67,7 +67,7 @@ def parse_download(content: bytes, source: str, notation: Notation) -> Download:
     header = " ".join(table.names)
     portal = next((portal for portal in _PORTALS.values() if re.search(portal.header, header, re.I)), Portal())
     notation = notation._replace(date_order=notation.date_order or portal.date_order)
-    table = replace(table, notation=notation, warnings=(*warnings, *table.warnings))
+    table = replace(table, notation=notation)
     return Download(table, tuple(_label(name, notes) for name in table.names), portal)
 
 

@@ -16,7 +16,7 @@ from topology.imports.psse.network import LOAD_BUS, SLACK_BUS, Network, ratings_
 from topology.imports.psse.records import RawFile, Record
 from topology.imports.psse.substations import split_buses
 from topology.imports.psse.transformers import add_transformers
-from topology.tables.text import Notation, encoding_of, read_bytes
+from topology.tables.text import Notation, decoded, read_bytes
 
 _NO_MINIMUM_MW = -9999.0
 """The default of PB."""
@@ -26,10 +26,10 @@ _LIMITED_BY_POWER_FACTOR, _FIXED_POWER_FACTOR = 2, 3
 
 def read_psse(path: Path) -> Case:
     """Read a RAW file. Buses keep their numbers, names and areas. Raises GridError."""
-    content, draft = read_bytes(path), Draft(path)
-    encoding, warnings = encoding_of(content, str(path), Notation())
-    file = RawFile(str(path), content.decode(encoding), draft.account)
-    draft.warnings += (*warnings, *file.warnings)
+    content = decoded(read_bytes(path), str(path), Notation())
+    draft = Draft(path)
+    file = RawFile(str(path), content.text, draft.account)
+    draft.warnings += (*content.warnings, *file.warnings)
     network = Network(file, draft)
     dependent_mva = _add_demand(network)
     _add_units(network)
