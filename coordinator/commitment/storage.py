@@ -54,11 +54,6 @@ def energy_after(
     return min(highest, max(lowest, now.max_wh * per_wh))
 
 
-def energy_after_wh(store: Store, number: int, energy_wh: int, power_w: int, duration_s: int) -> int:
-    """Return the energy at the end of an interval that begins with `energy_wh`."""
-    return energy_after(store, number, energy_wh, power_w, duration_s, 1)
-
-
 def energies_wh(store: Store, power_w: Sequence[int], duration_s: int, unused: Unused = ALL_USED) -> list[int]:
     """Return the energy at the end of each interval."""
     per_wh = units_per_wh(store)

@@ -248,9 +248,7 @@ class RegionForecast:
         self.expected = self._span(self._numbers)
 
     def _span(self, numbers: range) -> RegionDay:
-        day = self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
-        stores = tuple(replace(store, has_fine_energy=True) for store in day.assets.stores)
-        return replace(day, assets=replace(day.assets, stores=stores))
+        return self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
 
     def in_state(self, assets: Assets, states: Mapping[str, State]) -> Assets:
         """Return assets whose stores begin at their levels, and whose units begin in these states."""
