@@ -17,5 +17,5 @@ combinations  the table of options that do not work together
 release     the version and the hash of the source
 shadowing   notices a user's file with the name of one of the packages
 stamps      the format of each stored file
-identities  hashes of settings and plans that survive a new key
+identities  hashes of settings that survive a new key
 """

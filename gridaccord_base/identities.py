@@ -1,12 +1,11 @@
-"""Describes settings and plans for hashing, so that a new key or field with a default changes no hash.
+"""Describes settings for hashing, so that a new key with a default changes no hash.
 
-A stored run knows its scenario and its fleets by such hashes. The first hashes covered every field of that time, even
-at its default. Any other field counts only where it differs from its default, so its default must never change.
+A stored run or sweep knows its scenario by such a hash. The first hashes covered every key of that time, even at its
+default. Any other key counts only where it differs from its default, so its default must never change.
 """
 
 from __future__ import annotations
 
-from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache
 from typing import Any
 
@@ -42,21 +41,8 @@ _ALWAYS_COUNTED = {
     "Community": "name households price_per_mwh",
     "Event": "caller households interval intervals premium_per_mwh wanted_kw baseline_days",
     "Study": "tie_line_scale exchange window_per_mwh foresight",
-    "FleetPlan": "region owner seed intervals resources stores forecast_micro_per_mwh lying late ties",
-    "Interval": "start_s duration_s run",
-    "PlannedResource": "name curves injected withdrawn feeder strategy",
-    "Curve": "fixed_w steps fixed_cost_micro_per_h",
-    "PlannedStrategy": "unit module class_name parameters code",
-    "PlannedStore": "name limits capacity_wh stored_wh charge_per_mille discharge_per_mille kept_ppm "
-    "expected_micro_per_mwh fuel_micro_per_mwh strategy",
-    "Limits": "charge_w discharge_w used_wh least_wh solar_w",
-    "Lying": "share_ppm lies from_s until_s shown_per_mille",
-    "Late": "share_ppm from_s until_s",
-    "PlannedTie": "name shown_per_mille from_s until_s",
-    "Position": "power_w price forecast_w reserve_micro_per_h held held_micro_per_mwh",
-    "Store": "name min_wh max_wh initial_wh final_wh charge_w discharge_w inflow_w charge_ppm discharge_ppm kept_ppm",
 }
-"""The fields that each class had at commit 70d8284 or, for the last two, in 0.4.0. Do not add to this table."""
+"""The keys that each class had at commit 70d8284. Do not add to this table."""
 
 
 def counted_settings(settings: BaseModel) -> dict[str, JsonValue]:
@@ -80,24 +66,6 @@ def _left_out(value: object) -> dict[Any, Any]:
     else:
         return {}
     return {key: inner for key, inner in found.items() if inner}
-
-
-def counted_repr(value: object) -> str:
-    """Return the `repr` of nested dataclasses, without the later fields that have their defaults."""
-    if is_dataclass(value):
-        name = type(value).__name__
-        always = _always_counted(name)
-        counted = (one.name for one in fields(value) if one.name in always or getattr(value, one.name) != _default(one))
-        return f"{name}({', '.join(f'{one}={counted_repr(getattr(value, one))}' for one in counted)})"
-    if type(value) is tuple and value and is_dataclass(value[0]):
-        return f"({', '.join(map(counted_repr, value))}{',' * (len(value) == 1)})"
-    if type(value) is dict:
-        return "{" + ", ".join(f"{key!r}: {counted_repr(item)}" for key, item in value.items()) + "}"
-    return repr(value)
-
-
-def _default(field: Field[object]) -> object:
-    return field.default if field.default_factory is MISSING else field.default_factory()
 
 
 @cache

@@ -9,7 +9,6 @@ from typing import overload
 
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
-from gridaccord_base.identities import counted_repr
 
 
 class Curves(Sequence[Curve]):
@@ -60,5 +59,5 @@ class Curves(Sequence[Curve]):
         return hash(self[:])
 
     def __repr__(self) -> str:
-        """Return the text of a tuple, from which the digests of stored plans were made."""
-        return counted_repr(self[:])
+        """Return the text of a tuple, from which the digest of a plan is made."""
+        return repr(self[:])

@@ -21,7 +21,6 @@ from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
-from gridaccord_base.identities import counted_repr
 
 PER_MILLE = 1000
 MILLION = 1_000_000
@@ -518,7 +517,7 @@ class FleetPlan:
     @cached_property
     def digest(self) -> bytes:
         """The SHA-256 of the whole plan."""
-        return self.identity or hashlib.sha256(counted_repr(self).encode()).digest()
+        return self.identity or hashlib.sha256(repr(self).encode()).digest()
 
     def during(self, numbers: range) -> FleetPlan:
         """Return the plan of a fleet without strategies in some intervals. Its devices and their keys stay."""

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, nullcontext, redirect_stdout, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -205,7 +204,7 @@ def _run_in_parts(
     with locked_folder(folder.path, create=not tasks.resume):
         listener.say(f"{scenario.name}: {'continuing' if tasks.resume else 'planning'} the parts in {folder.path}")
         scenario = ready_to_resume(folder, scenario, listener.say) if tasks.resume else scenario
-        verification = run_in_parts(scenario, folder, tasks, _trade_part, partial(_warn, listener), ac)
+        verification = run_in_parts(scenario, folder, tasks, _trade_part, listener.warning, ac)
         return _result(scenario, folder, verification, listener)
 
 
@@ -229,7 +228,7 @@ def _result(
     totals = production_totals(folder.path)
     for diagnostic in diagnostics:
         if not (diagnostic.is_note or diagnostic in announced):
-            _warn(listener, diagnostic)
+            listener.warning(diagnostic)
     warnings = tuple(warning_texts(diagnostics))
     result = RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
     if member is not None and verification.passed:
@@ -246,11 +245,6 @@ def _with_member_proof(result: RunResult, member: Path) -> RunResult:
     if proof.failures:
         raise RunError(f"{proof.failures[0]}; restore the folder of {member.name}")
     return replace(result, member=member, member_proof=proof)
-
-
-def _warn(listener: RunListener, text: Diagnostic) -> None:
-    # A listener that was written for an earlier release need not be a subclass, and may lack this method.
-    getattr(listener, "warning", RunListener().warning)(text)
 
 
 @contextmanager
@@ -342,7 +336,7 @@ def drive(
                 listener.heading(replace(prepared, warnings=(*prepared.warnings, *warnings)))
             else:
                 for text in warnings:
-                    _warn(listener, text)
+                    listener.warning(text)
         elif kind == "chains_ready" and auditors is not None:
             # The report prefers the first copy of each chain. Hubs and ledgers on other machines come afterwards.
             with suppress(RunError):

@@ -5,14 +5,12 @@ import json
 import shutil
 import sqlite3
 from contextlib import closing
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from actors.fleet import plan
 from actors.fleet.fleet import Fleet
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.node.between.escrow_index import EscrowIndex
@@ -25,7 +23,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario import scenario
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
-from gridaccord_base.identities import counted_repr, counted_settings
+from gridaccord_base.identities import counted_settings
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import contents, read_json
 
@@ -37,16 +35,6 @@ def test_a_new_key_counts_only_where_it_is_set():
     before = counted_settings(scenario.Devices())
     assert counted_settings(Devices()) == counted_settings(Devices(added=7)) == before
     assert counted_settings(Devices(added=8)) == {**before, "added": 8}
-
-
-def test_a_new_field_counts_only_where_it_is_set():
-    @dataclass(frozen=True)
-    class Late(plan.Late):
-        added: dict = field(default_factory=dict)
-
-    assert counted_repr((Late(5, 1, 2),)) == "(Late(share_ppm=5, from_s=1, until_s=2),)"
-    assert counted_repr({3: Late(5, 1, 2)}) == "{3: Late(share_ppm=5, from_s=1, until_s=2)}"
-    assert counted_repr((Late(5, added={1: 2}),)) != counted_repr((Late(5),))
 
 
 @pytest.mark.slow

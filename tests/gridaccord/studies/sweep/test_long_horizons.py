@@ -17,7 +17,6 @@ from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.scenario.stores import Battery, Vehicle
 from gridaccord.studies.sweep import foresight as module
-from gridaccord_base.identities import counted_repr
 from tests.gridaccord.support import two_buses
 from topology.case_files import read_case
 from topology.dc import build_dc_network
@@ -76,5 +75,5 @@ def test_packed_curves_stand_for_their_tuple():
     curves = (two_steps, two_steps, Curve(0, ()), two_steps, Curve(2**40, (Step(1, 1),)))
     packed = pickle.loads(pickle.dumps(Curves(curves)))
     assert (packed, tuple(packed), packed[-2], packed[1:3]) == (curves, curves, curves[-2], curves[1:3])
-    assert (hash(packed), counted_repr(packed)) == (hash(curves), counted_repr(curves))
+    assert (hash(packed), repr(packed)) == (hash(curves), repr(curves))
     assert packed != curves[:-1]
