@@ -29,6 +29,7 @@ import numpy as np
 import scipy.sparse as sp
 import typer
 
+from benchmarks.books import split_book
 from benchmarks.cases import (
     Column,
     JsonOption,
@@ -43,7 +44,7 @@ from benchmarks.cases import (
 )
 from coordinator.market.central import solve_central
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.coupling.session import CouplingSession, split_book
+from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MICRO, StepTable
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray

@@ -21,8 +21,9 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from benchmarks.books import offers_from_costs
 from coordinator.market.clearing import Problem
-from coordinator.market.costs import DEFAULT_SEGMENTS, offers_from_costs
+from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MarketRules, Offer, TabulatedBook, build_book, tabulate
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case

@@ -22,6 +22,7 @@ from typing import Annotated
 import typer
 
 from benchmarks import admm
+from benchmarks.books import split_book
 from benchmarks.cases import (
     MOST_BUSES,
     Baseline,
@@ -48,7 +49,7 @@ from coordinator.market.central import solve_central, solve_central_flowgates
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.offers import MICRO
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.errors import GridError

@@ -23,12 +23,12 @@ from rich.console import Console
 from rich.progress import track
 from rich.table import Table
 
+from benchmarks.books import offers_from_costs, split_book
 from coordinator.market.central import CentralSolution, solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
-from coordinator.market.costs import offers_from_costs
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.offers import MICRO, MarketRules, OfferBook, build_book, tabulate
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray

@@ -22,10 +22,11 @@ from typing import Annotated
 import numpy as np
 import typer
 
+from benchmarks.books import split_book
 from benchmarks.cases import Column, Criterion, conclude, print_table, progress
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
-from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, StepTable, build_book
 from coordinator.market.tree.session import TreeSession

@@ -16,6 +16,7 @@ from typing import Annotated, Any
 import numpy as np
 import typer
 
+from benchmarks.books import split_book
 from benchmarks.cases import (
     CasesOption,
     Column,
@@ -32,7 +33,7 @@ from benchmarks.cases import (
 from benchmarks.secure_dispatch import secure_optimum
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
-from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.offers import MICRO
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import DcNetwork, build_dc_network, splitting_branches

@@ -25,7 +25,7 @@ import pandas as pd
 import typer
 
 import gridaccord as ga
-from coordinator.market.costs import offers_from_costs
+from benchmarks.books import offers_from_costs
 from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray
 from topology.case_files import read_case

@@ -7,7 +7,7 @@ and powers to watts, half to even. `direct.refinement` replaces equal segments b
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import pairwise
 from math import isfinite
 from typing import NamedTuple
@@ -59,30 +59,6 @@ def offer_from_cost(
         if relax_minimum:
             true_cost = true_cost.relaxed(resource.min_mw, resource.max_mw)
     return Offer(resource.id, resource.bus, watts(low), tuple(steps), round(start * MICRO), true_cost=true_cost)
-
-
-def offers_from_costs(
-    resources: Sequence[Resource],
-    costs: Sequence[CostRow],
-    *,
-    segments: int = DEFAULT_SEGMENTS,
-    relax_minimum: bool = False,
-    available_mw: Mapping[str, float] | None = None,
-) -> list[Offer]:
-    """Return one offer for each resource in service; see `offer_from_cost`."""
-    cost_of = {cost.resource: cost for cost in costs}
-    available = available_mw or {}
-    return [
-        offer_from_cost(
-            resource,
-            cost_of.get(resource.id),
-            segments=segments,
-            relax_minimum=relax_minimum,
-            available_mw=available.get(resource.id),
-        )
-        for resource in resources
-        if resource.in_service
-    ]
 
 
 class _Piece(NamedTuple):

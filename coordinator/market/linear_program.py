@@ -30,7 +30,6 @@ _LEAST_FEASIBILITY = 1e-10
 _MOVE_UNIT = 10 * _FEASIBILITY
 """The solver resolves a move of the price rule in this unit."""
 _SMALLEST_ENTRY = 1e-12
-_SEARCH_NODES = 200
 _FEW_COLUMNS = 1000
 _FEW_IN_GROUP = 3
 _STEEPEST_EDGE, _CHOOSE_SIMPLEX = 2, 0
@@ -394,11 +393,6 @@ class LinearProgram:
             raise
         except SolverError:
             return self.solve_from_scratch()
-
-    def search_whole(self, count: int) -> IntArray | None:
-        """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""
-        found = self.search(np.arange(count), _SEARCH_NODES)
-        return found and np.rint(found[0].columns[:count]).astype(np.int64)
 
     def search(self, columns: IntArray, nodes: int, gap: float = 1e-4) -> tuple[Solution, float] | None:
         """Make these columns whole. Return the best solution found and a bound for its objective, or None."""

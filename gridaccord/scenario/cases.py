@@ -121,7 +121,7 @@ class MarketInterval:
 
 
 def price_seed(seed: int) -> bytes:
-    """Return the bytes that draw one of several optimal prices on chains without `Rule.LAST_MW`."""
+    """Return the bytes of `price_seed` in a run's genesis. Before protocol version 6, it drew the prices."""
     return hashlib.sha256(f"gridaccord study {seed}".encode()).digest()
 
 

@@ -21,7 +21,6 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.tree.layout import Tree
 from coordinator.market.tree.session import TreeSession
-from gridaccord.scenario.cases import price_seed
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation import money
 from topology.grid import Grid
@@ -58,7 +57,6 @@ class RegionalMarket:
         )
         self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
-        self._beacon = price_seed(seed)
         self.losses: Losses | None = None
         """The agreed losses of the last interval. A central optimum is comparable only if it has the same rows."""
         self.given: tuple[Limits, ...] = ()
@@ -84,7 +82,7 @@ class RegionalMarket:
 
     def _couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
         return self._session.couple(
-            message_interval(interval), steps, window=self._window, round_limit=self._round_limit, beacon=self._beacon
+            message_interval(interval), steps, window=self._window, round_limit=self._round_limit
         )
 
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from prometheus_client import Gauge
 
-from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval

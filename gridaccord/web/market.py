@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Opened, Outcome, SettlementId, decode_event
-from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_shipments import shipments_nonce
 from coordinator.interval.chain.region import RegionIntervals

@@ -1,9 +1,9 @@
 import pytest
 
 from benchmarks.admm import COPY_LIMIT_MW, COST_LIMIT, _shown, run_admm
+from benchmarks.books import split_book
 from benchmarks.cases import load_case
 from coordinator.market.central import solve_central
-from coordinator.market.coupling.session import split_book
 from coordinator.market.offers import MICRO
 from topology.regions import cut_network, regions_automatic
 

@@ -4,9 +4,9 @@ from pathlib import Path
 import pytest
 import typer
 
+from benchmarks.books import offers_from_costs
 from benchmarks.cases import RowFile, baselines, chosen_cases, read_case
 from benchmarks.pglib import LIMIT, compare, quadratic_offers, table, verdicts
-from coordinator.market.costs import offers_from_costs
 
 
 def test_the_baseline_has_base_and_api_cases_only() -> None:

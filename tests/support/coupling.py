@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from benchmarks.books import split_book
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.hub import Hub
@@ -14,7 +15,7 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.round_problem import ExactProblem
-from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.coupling.wire import HUB
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from protos.gridaccord.v1 import coupling_pb2 as pb

@@ -21,8 +21,7 @@ from coordinator.commitment.turn.reading import Checks, MessageError, blaming
 from coordinator.ledger.formats.codec import Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.coupling.public import SHARED, TIE
-from coordinator.market.coupling.wire import FINE_BITS
-from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
+from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, FINE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray

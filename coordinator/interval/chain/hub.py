@@ -24,8 +24,8 @@ from dataclasses import dataclass, replace
 
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_pools, hub_shipments, hub_totals
-from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
 from coordinator.interval.chain.hub_agreement import (
+    END_EVENT,
     check_agreement,
     end_interval,
     raise_reservations,

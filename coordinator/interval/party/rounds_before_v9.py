@@ -9,20 +9,17 @@ from __future__ import annotations
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
-
-_OF_VERSION_9 = Rule.RENEWED_FACTORS
-"""The last rule that has changed the messages of a round."""
+from coordinator.ledger.machine.versions import Rule, is_too_old
 
 
 def hub_abandons(books: HubIntervals) -> bool:
     """Return whether a lifted hub began the interval under way by older rules."""
-    return books.rules.is_before_v9 and _OF_VERSION_9.applies(books.context.view)
+    return books.rules.is_before_v9 and not is_too_old(books.context.view)
 
 
 def region_abandons(on_hub: HubIntervals, here: RegionIntervals, gate: Interval) -> bool:
     """Return whether a lifted region closed this gate by older rules, or whether the hub began the interval by them."""
     running = on_hub.running
     is_old_on_hub = running is not None and running.interval == gate and on_hub.rules.is_before_v9
-    is_old = is_old_on_hub or not here.applies(_OF_VERSION_9, gate)
-    return is_old and _OF_VERSION_9.applies(here.context.view)
+    is_old = is_old_on_hub or not here.applies(Rule.RENEWED_FACTORS, gate)
+    return is_old and not is_too_old(here.context.view)

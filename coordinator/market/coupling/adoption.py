@@ -22,9 +22,8 @@ from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_
 from coordinator.market.coupling.announcement import Announcement, check_canonical
 from coordinator.market.coupling.price_rule import check_round_prices
 from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem
-from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.errors import CertificateError, FixedPointRangeError
-from coordinator.market.fixed_point import PRICE_BITS, dot, exact_sum, multiply
+from coordinator.market.fixed_point import FINE_BITS, PRICE_BITS, dot, exact_sum, multiply
 from coordinator.market.leftovers import most_leftover_w
 from coordinator.market.limits import refuse_first
 from coordinator.market.offers import MICRO, MarketRules

@@ -13,9 +13,9 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.published import POWER_LIMIT_W
 from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem, accepted_w
 from coordinator.market.coupling.rounding import rounded_with_links
-from coordinator.market.coupling.wire import FINE_BITS, HUB, bitmap, expect, integers, scattered, to_fine
+from coordinator.market.coupling.wire import HUB, bitmap, expect, integers, scattered, to_fine
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
+from coordinator.market.fixed_point import FINE_BITS, PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
 from coordinator.market.flowgate_prices import Dispatched, solve_flowgates
 from coordinator.market.flowgate_program import Optimum
 from coordinator.market.prices_before_v7 import WitnessedOptimum

@@ -43,8 +43,7 @@ import numpy as np
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.rows.table import tie_loss_price
-from coordinator.market.coupling.wire import FINE_BITS
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, divide_half_even, dot, multiply
+from coordinator.market.fixed_point import ANGLE_BITS, FINE_BITS, PRICE_BITS, divide_half_even, dot, multiply
 from coordinator.market.offers import MICRO
 from topology.arrays import IntArray
 

@@ -43,16 +43,9 @@ from coordinator.market.coupling.public import (
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
-from coordinator.market.coupling.wire import (
-    FINE_BITS,
-    HUB,
-    expect,
-    from_fine,
-    integers,
-    parse_interval,
-)
+from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, exact_sum, from_fixed, multiply
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -110,8 +103,7 @@ class Hub:
     ) -> None:
         """Start an interval at gate closure: store the hash of each region's offers before any offer is published.
 
-        `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
-        that closes the gate. Only rules with `draws_prices` use the beacon, to choose among optimal prices.
+        Only the proof of an interval from before protocol version 6 needs `beacon`, which then drew its prices.
 
         The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
         A silent region does not publish how its controllable links affect flowgates. These links therefore carry no

@@ -18,9 +18,9 @@ from coordinator.market.coupling.proof_before_v7 import (
     witness_fine,
 )
 from coordinator.market.coupling.round_problem import ExactProblem, accepted_w
-from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, from_fine, integers, scattered, to_fine
+from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, scattered, to_fine
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.fixed_point import FINE_BITS, PRICE_BITS
 from coordinator.market.flowgate_prices import Dispatched, dispatched
 from coordinator.market.flowgate_program import imbalance_price_factor
 from coordinator.market.last_mw import EASING, MOVE_TOLERANCE, Moves, Room, choose_prices

@@ -18,7 +18,6 @@ from coordinator.ledger.errors import OpeningError
 from coordinator.ledger.formats.merkle import leaf_hash, verify_opening
 from coordinator.market.certificate import TieTerms, complementarity, largest
 from coordinator.market.coupling.wire import (
-    FINE_BITS,
     HUB,
     expect,
     expect_scope,
@@ -30,7 +29,7 @@ from coordinator.market.coupling.wire import (
     topology_without,
 )
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply, row_dots
+from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, PRICE_BITS, WideArray, from_fixed, multiply, row_dots
 from coordinator.market.flowgate_program import LOSS_ROW, RowCost
 from coordinator.market.limits import FlowSums
 from coordinator.market.offers import MarketRules

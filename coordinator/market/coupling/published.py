@@ -14,8 +14,9 @@ import numpy as np
 from coordinator.ledger.errors import OpeningError
 from coordinator.ledger.formats.merkle import leaf_hash, revealed_salts, verify_opening
 from coordinator.market.certificate import largest
-from coordinator.market.coupling.wire import FINE_BITS, expect, from_runs, integers, step_contents
+from coordinator.market.coupling.wire import expect, from_runs, integers, step_contents
 from coordinator.market.errors import ProtocolError
+from coordinator.market.fixed_point import FINE_BITS
 from coordinator.market.flowgate_program import ROOM_W
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from protos.gridaccord.v1 import coupling_pb2 as pb

@@ -37,7 +37,7 @@ from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
 from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MarketRules, OfferBook, StepLoads, StepOwners, StepTable, tabulate
+from coordinator.market.offers import MarketRules, StepLoads, StepOwners, StepTable
 from coordinator.market.outages import OutageLimits
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -141,9 +141,8 @@ class CouplingSession:
         *,
         window: PublicationWindow = DEFAULT_WINDOW,
         round_limit: int = DEFAULT_ROUND_LIMIT,
-        beacon: bytes = b"",
     ) -> Outcome:
-        """Couple one interval. `steps` has one table for each region; `beacon` is as in `Hub.start`.
+        """Couple one interval. `steps` has one table for each region.
 
         Raises RoundLimitError and CertificateError.
         """
@@ -154,7 +153,7 @@ class CouplingSession:
             [partial(r.commit, interval, s, window.within(round_limit)) for r, s in zip(regions, steps, strict=True)]
         )
         self._count(traffic, "OfferCommitment", commitments)
-        hub.start(interval, commitments, beacon)
+        hub.start(interval, commitments)
         closure.parallel([partial(r.close_gate, dict(enumerate(commitments))) for r in regions])
         for number in range(1, round_limit + 1):
             submissions = watch.parallel([r.submit for r in regions])
@@ -226,31 +225,6 @@ def congested_lines(cut: RegionCut, clearings: Sequence[Clearing], public: Publi
 
 def _accepts(vote: bytes) -> bool:
     return bool(pb.Vote.FromString(vote).intervals[0].accept)
-
-
-def split_book(cut: RegionCut, book: OfferBook, rules: MarketRules) -> list[StepTable]:
-    """Split the offer book of the whole network into one table of offer steps for each region."""
-    return [tabulate(regional_book(cut, book, index), rules).steps for index in range(len(cut.regions))]
-
-
-def regional_book(cut: RegionCut, book: OfferBook, index: int) -> OfferBook:
-    """Return the offers and fixed quantities at the sites of one region. The first region gets all fixed costs."""
-    sites = cut.sites(index)
-    position = np.full(len(cut.network.site_ids), -1, dtype=np.int64)
-    position[sites] = np.arange(len(sites))
-    rows = np.flatnonzero(position[book.bus] >= 0)
-    return OfferBook(
-        offer_ids=book.offer_ids,
-        offer=book.offer[rows],
-        bus=position[book.bus[rows]],
-        width_w=book.width_w[rows],
-        price_micro_per_mwh=book.price_micro_per_mwh[rows],
-        injection_w=book.injection_w[sites],
-        withdrawal_w=book.withdrawal_w[sites],
-        sheddable_w=book.sheddable_w[sites],
-        fixed_cost_micro_per_h=book.fixed_cost_micro_per_h if index == 0 else 0,
-        loads=book.loads and book.loads._replace(fixed_w=book.loads.fixed_w[:, sites], site=position[book.loads.site]),
-    )
 
 
 def combined_table(cut: RegionCut, steps: Sequence[StepTable]) -> StepTable:

@@ -11,7 +11,7 @@ import numpy as np
 from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import FINE_BITS as FINE_BITS
+from coordinator.market.fixed_point import FINE_BITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 

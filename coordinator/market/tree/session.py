@@ -156,14 +156,13 @@ class TreeSession:
         *,
         window: PublicationWindow = DEFAULT_WINDOW,
         round_limit: int = DEFAULT_ROUND_LIMIT,
-        beacon: bytes = b"",
     ) -> TreeOutcome:
         """Couple one interval, and verify its proof. `steps` has one table for each region.
 
         Raises RoundLimitError, CertificateError and SolverError.
         """
         with _BLAS.limit(limits=1):
-            return self._couple(interval, steps, window, round_limit, beacon)
+            return self._couple(interval, steps, window, round_limit)
 
     def _couple(
         self,
@@ -171,7 +170,6 @@ class TreeSession:
         steps: Sequence[StepTable],
         window: PublicationWindow,
         round_limit: int,
-        beacon: bytes,
     ) -> TreeOutcome:
         top, tables = self.top, {region.name: table for region, table in zip(self.regions, steps, strict=True)}
         self._traffic, self._ready_s, known = Traffic(), {}, sum(gate.is_line for gate in top.gates)
@@ -183,7 +181,7 @@ class TreeSession:
             lambda region: region.commit(interval, tables[region.name], window),
             lambda group, parts: group.commit(interval, parts),
         )
-        self._run(TOP, top.begin, interval, commitments, beacon)
+        self._run(TOP, top.begin, interval, commitments)
         closure_s, self._ready_s = self._ready_s[TOP], {}
         self._run(TOP, top.collect, self._gather(TOP, "MemberSubmission", lambda one: one.submit(), MemberGroup.submit))
         rounds = self._rounds(round_limit)

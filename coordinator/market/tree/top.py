@@ -45,7 +45,7 @@ class TopGroup(GroupHub):
         self._free = np.delete(np.arange(network.size), network.boundary)
         self._last: Optimum | None = None
 
-    def begin(self, interval: pb.Interval, commitments: Sequence[bytes], beacon: bytes) -> None:
+    def begin(self, interval: pb.Interval, commitments: Sequence[bytes], beacon: bytes = b"") -> None:
         """Start an interval. `beacon` is as in `Hub.start`. Raises ProtocolError."""
         self.start(interval, commitments)
         self._seed = hashlib.sha256(beacon + interval.SerializeToString(deterministic=True)).digest()

@@ -14,7 +14,7 @@ from typing import Annotated, TypeVar
 
 import typer
 
-from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
 from coordinator.interval.chain.region.sealing import OPEN, counted_offers

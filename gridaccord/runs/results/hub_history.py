@@ -20,7 +20,7 @@ from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, O
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.format2.coupling import Couplings, nonce_topology
 from coordinator.interval.chain.exchange import TieRules
-from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_pools import is_current

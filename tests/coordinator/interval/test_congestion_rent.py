@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 from hypothesis import assume, given, settings
 
+from benchmarks.books import split_book
 from coordinator.market.certificate import ANGLE_BOX_RAD, price_tolerance
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.coupling.congestion_rent import SECONDS_PER_HOUR, settle
-from coordinator.market.coupling.session import split_book
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, divide_half_even, dot, exact_sum, multiply
 from coordinator.market.offers import MICRO
 from tests.support.coupling import MW, Coupled, couple, generator, open_session, small_market

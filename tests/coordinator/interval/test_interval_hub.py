@@ -12,7 +12,8 @@ import pytest
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import HUB, Decided, Opened, Outcome, Receipt
-from coordinator.interval.chain.hub import END_EVENT, INTERVAL_HUB
+from coordinator.interval.chain.hub import INTERVAL_HUB
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, RegionIntervals
 from coordinator.interval.statements.decisions import (

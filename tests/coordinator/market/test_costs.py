@@ -9,7 +9,8 @@ import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
-from coordinator.market.costs import offer_from_cost, offers_from_costs
+from benchmarks.books import offers_from_costs
+from coordinator.market.costs import offer_from_cost
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, MarketRules, Offer, check_offer
 from topology.grid import CostRow, Resource

@@ -17,11 +17,11 @@ import numpy as np
 import pytest
 from hypothesis import Phase, assume, given, reject, settings
 
+from benchmarks.books import split_book
 from coordinator.market.central import solve_central, solve_central_flowgates
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.session import split_book
 from coordinator.market.errors import FixedPointRangeError, RoundLimitError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO

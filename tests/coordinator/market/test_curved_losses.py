@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from benchmarks.books import split_book
 from benchmarks.cases import load_case
 from benchmarks.cone_dispatch import cone_optimum
 from coordinator.interval.party.rounding import is_same
@@ -16,7 +17,7 @@ from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.session import CouplingSession, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, combined_clearing
 from coordinator.market.coupling.wire import lasting_opening
 from coordinator.market.curved_losses import loss_error
 from coordinator.market.direct.fair_shares import shared_in_network

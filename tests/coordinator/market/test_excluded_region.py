@@ -9,6 +9,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from benchmarks.books import split_book
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
@@ -17,7 +18,6 @@ from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
-from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, InfeasibleError, ProtocolError
 from coordinator.market.offers import MICRO, MarketRules

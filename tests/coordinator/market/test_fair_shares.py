@@ -6,7 +6,8 @@ from random import Random
 import numpy as np
 import pytest
 
-from coordinator.market.coupling.session import CouplingSession, combined_table, split_book
+from benchmarks.books import split_book
+from coordinator.market.coupling.session import CouplingSession, combined_table
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, MarketRules
 from tests.coordinator.market.test_kinds_of_limits import with_sums

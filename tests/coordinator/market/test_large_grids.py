@@ -6,10 +6,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from benchmarks.books import offers_from_costs
 from benchmarks.cases import market_case
 from coordinator.market import limits, linear_program
 from coordinator.market.central import solve_central
-from coordinator.market.costs import offers_from_costs
 from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.direct import clearing, objectives
 from coordinator.market.direct.objectives import objectives_without

@@ -14,10 +14,11 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
+from benchmarks.books import split_book
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.hub import Hub
-from coordinator.market.coupling.session import CouplingSession, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, combined_clearing
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError

@@ -9,11 +9,12 @@ import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
+from benchmarks.books import split_book
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.hub import Hub
-from coordinator.market.coupling.session import CouplingSession, split_book
+from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from tests.coordinator.market.test_coupling_equals_central import feasible

@@ -7,11 +7,11 @@ import numpy as np
 import pytest
 from hypothesis import example, given, settings
 
+from benchmarks.books import split_book
 from benchmarks.secure_dispatch import excess_after_outages_mw, outage_factors, secure_optimum
 from coordinator.market.central import rounded_clearing, solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.coupling.congestion_rent import settle
-from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS

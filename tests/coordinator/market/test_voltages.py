@@ -11,11 +11,11 @@ import numpy as np
 import pytest
 from pypower.api import ppoption, runpf
 
+from benchmarks.books import split_book
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.congestion_rent import settle
-from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError, ProtocolError

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
-from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.signed import STATEMENT, Statement

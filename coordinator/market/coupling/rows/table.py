@@ -16,9 +16,9 @@ from functools import cached_property
 import numpy as np
 
 from coordinator.market.coupling.public import TIE, ActiveFlowgate, PublicNetwork
-from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, integers
+from coordinator.market.coupling.wire import HUB, expect, integers
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, from_fixed, multiply
 from coordinator.market.flowgate_program import RowCosts
 from coordinator.market.losses import can_state_tolls
 from coordinator.market.outages import FACTOR_TOLERANCE, NO_OUTAGE_LIMITS, OutageLimits

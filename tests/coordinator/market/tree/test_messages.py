@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from coordinator.market.coupling.session import split_book
+from benchmarks.books import split_book
 from coordinator.market.errors import CertificateError, TreeMessageError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO

@@ -8,13 +8,14 @@ from random import Random
 import numpy as np
 import pytest
 
+from benchmarks.books import split_book
 from benchmarks.cases import load_case
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.session import CouplingSession, combined_clearing, split_book
+from coordinator.market.coupling.session import CouplingSession, combined_clearing
 from coordinator.market.errors import RoundLimitError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, StepTable
