@@ -170,21 +170,12 @@ def upper_part(network: DcNetwork, region_of_bus: Sequence[str], feeders: Sequen
     return part._replace(network=upper)
 
 
-def feeder_network(network: DcNetwork, region_of_bus: Sequence[str], feeder: BiddingFeeder) -> DcNetwork:
-    """Return the head of a feeder as bus 0, then its own buses. The branches include its tie-lines."""
-    is_inside = np.array([region == feeder.name for region in region_of_bus], dtype=np.bool_)
-    head = network.bus_ids.index(feeder.head)
-    buses = np.append(head, np.flatnonzero(is_inside))
-    is_inside[head] = True
-    branches = np.flatnonzero(is_inside[network.from_bus] & is_inside[network.to_bus])
-    return _feeder_part(_within_emergency_limits(network), feeder, buses, branches).network
-
-
 def feeder_parts(
     network: DcNetwork, region_of_bus: Sequence[str], feeders: Sequence[BiddingFeeder]
 ) -> tuple[NetworkPart, ...]:
-    """Return each `feeder_network` with its place in the whole network. For many feeders, this is much quicker.
+    """Return the network of each feeder, with its place in the whole network.
 
+    Its head is bus 0, and its own buses follow. The branches include its tie-lines.
     Raises GridError if switching has joined a feeder to a second bus.
     """
     network = _within_emergency_limits(network)

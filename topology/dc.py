@@ -284,10 +284,8 @@ class Feeder:
     inverters: tuple[Inverter, ...] = ()
     load_model: IntArray | None = None
     """A row for each share of a `LoadModel` in 2**-24, then its conductance and the bus's whole shunt in W."""
-    settles_taps: bool = True
-    """False on chains without `Rule.SETTLED_TAPS`. It is a rule of the interval, and no part of the grid."""
     has_ac_losses: bool = True
-    """False on chains without `Rule.FEEDER_LOSSES`, which buy only resistance * flow**2. It is such a rule too."""
+    """False on chains without `Rule.FEEDER_LOSSES`, which buy only resistance * flow**2. It is no part of the grid."""
     guessed_minimum_pu: IntArray | None = None
     """The lowest voltage that a bus should keep if no demand is shed for it. It is 0 where the case states a limit."""
 
@@ -371,7 +369,6 @@ class Feeder:
     def columns(self) -> dict[str, object]:
         """Return the fields as names, whole numbers and flat lists."""
         values = {one.name: getattr(self, one.name) for one in fields(self)}
-        del values["settles_taps"]
         del values["has_ac_losses"]
         values = {key: value for key, value in values.items() if value is not None}
         for kind in ("taps", "inverters"):

@@ -52,26 +52,9 @@ MOST_ELEMENTS = 1 << 24
 _T = TypeVar("_T")
 
 
-def write_interconnection(public: Interconnection, path: Path) -> bytes:
-    """Write the public document and return its bytes."""
-    document = encode_interconnection(public)
-    decode_interconnection(document, str(path))
-    path.write_bytes(document)
-    return document
-
-
 def read_interconnection(path: Path) -> Interconnection:
     """Read a public document. If it is invalid, raise a GridError that names the file and the field."""
     return decode_interconnection(_bytes(path), str(path))
-
-
-def write_region(region: RegionGrid, path: Path) -> None:
-    """Write the private document of a region. Only the owner of the file may read it (mode 0600)."""
-    document = encode_region(region)
-    decode_region(document, str(path))
-    path.touch(mode=0o600)
-    path.chmod(0o600)
-    path.write_bytes(document)
 
 
 def read_region(path: Path) -> RegionGrid:

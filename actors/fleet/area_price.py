@@ -65,7 +65,7 @@ def scheduled_export_mw(schedule: Schedule, electric_shares: Mapping[str, float]
 
 
 def identity_by_name(name: str) -> Identity:
-    """Return what the beginning of a name meant in earlier releases, whose programs pass no identities."""
+    """Return what the beginning of a name says about a resource whose identity a chain does not show."""
     if name.startswith(STORES):
         return Identity(Role.STORE, name, "", name.startswith((BATTERY, TANK)), name.startswith(CHP))
     role = Role.PRODUCER if name.startswith(UNIT) else Role.LOAD

@@ -13,9 +13,9 @@ from matpowercaseframes import CaseFrames
 
 from topology.ac.newton import NoSolutionError
 from topology.ac.power_flow import Dispatch, ac_flow
-from topology.ac.reactive import BusData, ReactiveData, UnitData, read_reactive
+from topology.ac.reactive import read_reactive
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Grid, Resource
+from topology.grid import Branch, Bus, BusData, Grid, ReactiveData, Resource, UnitData
 from topology.imports.powsybl import import_powsybl
 from topology.matpower import read_matpower
 from topology.pypsa.reading import case_of_network

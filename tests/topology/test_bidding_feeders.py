@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from topology.bidding_feeders import BiddingFeeder, bidding_feeders, feeder_network, feeder_parts, upper_network
+from topology.bidding_feeders import BiddingFeeder, bidding_feeders, feeder_parts, upper_network
 from topology.dc import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, Bus, ControllableLink, Grid, Interface, NamedOutage, Ratings
@@ -26,9 +26,7 @@ def test_streets_come_before_their_feeders_and_each_branch_has_one_owner():
     assert feeders == tuple(
         BiddingFeeder(*row) for row in (("street", "f1", "n"), ("f2", "hub", "b"), ("f1", "hub", "a"))
     )
-    parts = [feeder_network(whole, REGIONS, feeder) for feeder in feeders]
     expected = [(("n", "s"), ("ns",)), (("b", "x"), ("xb",)), (("a", "m", "n"), ("am", "na", "mn"))]
-    assert [(part.bus_ids, part.branch_ids) for part in parts] == expected
     assert [
         (part.network.bus_ids, part.network.branch_ids) for part in feeder_parts(whole, REGIONS, feeders)
     ] == expected
@@ -72,4 +70,4 @@ def test_an_outage_elsewhere_holds_a_feeder_to_its_emergency_limit():
     whole = network(security="n-1")
     whole = replace(whole, security=replace(whole.security, flow_max_w=whole.flow_max_w // 2))
     (feeder,) = bidding_feeders(whole, REGIONS, ["f2"])
-    assert feeder_network(whole, REGIONS, feeder).flow_max_w.tolist() == [5_000_000]
+    assert feeder_parts(whole, REGIONS, [feeder])[0].network.flow_max_w.tolist() == [5_000_000]

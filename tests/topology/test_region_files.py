@@ -27,8 +27,6 @@ from topology.region_files import (
     encode_region,
     read_interconnection,
     read_region,
-    write_interconnection,
-    write_region,
 )
 from topology.regions import Interconnection, RegionCut, RegionGrid
 
@@ -77,22 +75,12 @@ def test_any_cut_reads_back_exactly(recipe: Recipe) -> None:
 
 def test_files_of_a_cut(tmp_path: Path) -> None:
     whole = cut()
-    document = write_interconnection(whole.interconnection, tmp_path / "public.json")
-    assert (tmp_path / "public.json").read_bytes() == document
+    (tmp_path / "public.json").write_bytes(encode_interconnection(whole.interconnection))
     assert same(read_interconnection(tmp_path / "public.json"), whole.interconnection)
-    write_region(whole.regions[1], tmp_path / "region.json")
-    assert (tmp_path / "region.json").stat().st_mode & 0o777 == 0o600
+    (tmp_path / "region.json").write_bytes(encode_region(whole.regions[1]))
     assert same(read_region(tmp_path / "region.json"), whole.regions[1])
     with pytest.raises(GridError, match=r"absent\.json: cannot be read"):
         read_region(tmp_path / "absent.json")
-
-
-def test_an_existing_file_becomes_private_before_it_is_written(tmp_path: Path) -> None:
-    path = tmp_path / "region.json"
-    path.write_text("before")
-    path.chmod(0o644)
-    write_region(cut().regions[0], path)
-    assert path.stat().st_mode & 0o777 == 0o600
 
 
 def test_the_public_document_names_no_inner_bus() -> None:

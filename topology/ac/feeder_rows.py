@@ -101,15 +101,11 @@ def _next_trend(trend: Trend | None, reactive_var: FloatArray) -> Trend:
 class Point:
     """A solved dispatch, or a `share` of it if it has no power flow. Raises NoSolutionError.
 
-    `net_w` is what the DC model sees: the injection, less losses and fixed exports. `keeps_apart` is as in the market's
-    rules.
+    `net_w` is what the DC model sees: the injection, less losses and fixed exports.
     """
 
-    def __init__(
-        self, tracker: Tracker, power: BusPower, net_w: FloatArray | float = 0.0, *, keeps_apart: bool = True
-    ) -> None:
+    def __init__(self, tracker: Tracker, power: BusPower, net_w: FloatArray | float = 0.0) -> None:
         self._flow = tracker.flow
-        self._keeps_apart = keeps_apart
         self.power = power
         self.feeder = tracker.flow.feeder
         self._solution, self.share = tracker.nearest(power)
@@ -133,9 +129,8 @@ class Point:
         slopes = self.sensitivities(bounds)
         of_loads = self._flow.further_load_slopes(self._solution, slopes)
         less, more = (slopes.real + of_loads * share / (1 << RATIO_BITS) for share in self.power.load_share)
-        if self._keeps_apart:
-            # If neither direction relieves the bound, the slope of a load must not curtail the roof beside it.
-            more = np.where((less <= 0) & (more > 0), less, more)
+        # If neither direction relieves the bound, the slope of a load must not curtail the roof beside it.
+        more = np.where((less <= 0) & (more > 0), less, more)
         return less, more, np.abs(slopes.imag).max(axis=1)
 
     def slack_w(self, row: Row) -> float:
@@ -199,13 +194,7 @@ class Point:
 
 
 def next_rows(
-    point: Point,
-    rows: Sequence[Row],
-    passes: int,
-    trend: Trend | None,
-    *,
-    averages_slopes: bool = True,
-    keeps_slopes: bool = False,
+    point: Point, rows: Sequence[Row], passes: int, trend: Trend | None, *, keeps_slopes: bool = False
 ) -> tuple[tuple[Row, ...], Trend | None] | None:
     """Return the rows and the trend of the next pass, or None if this dispatch is final.
 
@@ -228,10 +217,10 @@ def next_rows(
     has_slopes = point.have_true_slopes(rows, passes)
     is_true = has_slopes & np.array([*map(point.is_exact, rows)], dtype=np.bool_)
     overshoot = 0
-    never_widens = is_cautious(point.feeder, passes) and point.feeder.settles_taps
-    if is_cautious(point.feeder, passes):
+    never_widens = is_cautious(point.feeder, passes)
+    if never_widens:
         # A steep curve can undo nearly all of each move, so the moves double from pass to pass.
-        if point.feeder.inverters or not never_widens:
+        if point.feeder.inverters:
             overshoot = (1 << min(passes - CAUTIOUS_PASSES, _MOST_OVERSHOOT_BITS)) - 1
         trend = None
         is_true |= has_slopes & (slack_w >= -_VIOLATED_W) & (excess[bounds] <= 0)
@@ -244,7 +233,7 @@ def next_rows(
     found = list(rows)
     for place, row in zip(np.flatnonzero(moves).tolist(), point.rows(bounds[moves]), strict=True):
         exact = point.moved(rows[place]) if (is_late or keeps_slopes) and has_slopes[place] else row
-        if averages_slopes and passes >= _AVERAGED_PASSES and not has_slopes[place]:
+        if passes >= _AVERAGED_PASSES and not has_slopes[place]:
             exact = point.moved(_halfway(rows[place], row))
         if overshoot and slack_w[place] >= -_VIOLATED_W:
             exact = exact._replace(limit_w=exact.limit_w + overshoot * min(round(point.slack_w(exact)), 0))

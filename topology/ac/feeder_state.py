@@ -153,10 +153,8 @@ class Tracker:
         power_va = self.flow.varying_va(power.injection_w, power.demand_w)
         if (self.flow.slopes(solution, worst) @ power_va.conj()).real >= 0:
             return False
-        idle = self.flow
-        if idle.feeder.settles_taps:
-            # More of all power also lowers the voltage beside a busy town. Less export still helps there.
-            if self.flow.slopes(solution, worst).real @ power.injection_w.clip(0) >= 0:
-                return False
-            idle = FeederFlow(idle.feeder.tapped(self.settings.notches))
+        # More of all power also lowers the voltage beside a busy town. Less export still helps there.
+        if self.flow.slopes(solution, worst).real @ power.injection_w.clip(0) >= 0:
+            return False
+        idle = FeederFlow(self.flow.feeder.tapped(self.settings.notches))
         return bool(idle.margins(idle.solve(0 * power_va.real, 0 * power_va.real))[worst] >= 0)

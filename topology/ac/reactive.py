@@ -5,11 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from topology.csv_folder.reactive import overlaid
-from topology.grid import POWER_FACTOR, VOLTAGE_RANGE_PU, BusData, Grid, ReactiveData, UnitData
+from topology.grid import Grid, ReactiveData
 from topology.matpower.extras import reactive_of
 from topology.matpower.reading import read_tables
-
-__all__ = ["POWER_FACTOR", "VOLTAGE_RANGE_PU", "BusData", "ReactiveData", "UnitData", "read_reactive"]
 
 
 def read_reactive(case: Path, grid: Grid) -> ReactiveData:

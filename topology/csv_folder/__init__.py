@@ -14,8 +14,7 @@ reading     builds the case
 writing     writes a case
 """
 
-from topology.csv_folder.layout import SERIES
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.writing import write_csv_folder
 
-__all__ = ["SERIES", "read_csv_folder", "write_csv_folder"]
+__all__ = ["read_csv_folder", "write_csv_folder"]

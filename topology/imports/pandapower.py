@@ -204,6 +204,8 @@ class _Net:
     def _shunt_pu(self, line: Element, tail: Bus) -> complex:
         """Return the admittance of a line to the ground."""
         hertz = unwrapped(given) if isinstance(given := self._tables.others.get("f_hz", 50), dict) else given
+        if hertz is None:
+            raise ValueError("f_hz is null")
         per_km = complex(
             line.number("g_us_per_km", 0) / 1e6, math.tau * float(hertz) * line.number("c_nf_per_km", 0) / 1e9
         )

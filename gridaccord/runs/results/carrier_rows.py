@@ -12,7 +12,6 @@ from itertools import product
 
 import numpy as np
 
-from actors.fleet.area_price import identity_by_name
 from actors.fleet.roles import Identity
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.central import solve_central
@@ -44,7 +43,7 @@ def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
 
 
 def _injections(
-    region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None
+    region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome, identities: Mapping[str, Identity]
 ) -> Iterator[tuple[int, str, str, float]]:
     """Yield the bus, role, kind and MW of each injection.
 
@@ -59,7 +58,7 @@ def _injections(
         own, role = ends.get(resource.bus, []), DEMAND if row.power_w < 0 else SUPPLY
         if len(own) > 1:
             role = CONVERSION
-        elif (identities[row.resource] if identities else identity_by_name(row.resource)).gives_back:
+        elif identities[row.resource].gives_back:
             role = STORAGE
         kind = next((kind_inside[bus] for bus, _ in own if bus in kind_inside), resource.kind)
         for bus, ratio in own:
@@ -68,7 +67,7 @@ def _injections(
 
 
 def balance_rows(
-    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None = None
+    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity]
 ) -> Iterator[Row]:
     """Yield the injection into each carrier of a region, by role and kind."""
     total_mw = defaultdict[tuple[str, str, str], float](float)
@@ -79,7 +78,7 @@ def balance_rows(
 
 
 def carrier_rows(
-    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None = None
+    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity]
 ) -> Iterator[Row]:
     """Yield the price and the demand of each carrier of a region, in the unit of the carrier."""
     network, demand_mw = grid.network, np.zeros(grid.network.bus_count)

@@ -19,7 +19,7 @@ from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
 from tests.support.feeders import case33bw, sunny_lane
 from topology.ac.feeders import market_network
-from topology.bidding_feeders import bidding_feeders, feeder_network
+from topology.bidding_feeders import bidding_feeders, feeder_parts
 from topology.grid import Branch, Bus, Grid, Ratings
 from topology.region_files import decode_region, encode_region
 from topology.regions import cut_network
@@ -41,7 +41,7 @@ def network_of(grid):
     network = market_network(grid)
     regions = [bus.area for bus in grid.buses]
     (feeder,) = bidding_feeders(network, regions, [regions[-1]])
-    return feeder_network(network, regions, feeder)
+    return feeder_parts(network, regions, [feeder])[0].network
 
 
 def steps_of(network, offers, demand_w):

@@ -298,3 +298,8 @@ def test_a_cgmes_load_of_constant_power_is_fully_modelled(tmp_path, values, warn
     attributes = "".join(f"<{tag}.{name}>{value}</{tag}.{name}>" for name, value in values.items())
     case = read_case(cgmes(tmp_path, with_object(f'<{tag} rdf:ID="_homes">{attributes}</{tag}>')))
     assert [entry.use is Use.AC_ONLY for entry in case.account if "homes" in entry.examples] == [warns]
+
+
+def test_a_null_frequency_is_refused(tmp_path):
+    with pytest.raises(GridError, match="f_hz is null"):
+        read_case(pandapower(tmp_path, f_hz=None))

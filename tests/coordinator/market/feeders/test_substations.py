@@ -38,9 +38,8 @@ def share_of_power(town_mw, solar_mw, **changes):
     return Tracker(replace(feeder, **changes)).nearest(BusPower(*power_w, np.zeros((2, 3))))[1]
 
 
-def test_only_the_old_rule_takes_a_busy_town_for_a_collapse():
+def test_a_busy_town_is_no_collapse():
     assert share_of_power(28, 9) == 1
-    assert share_of_power(28, 9, settles_taps=False) < 1
 
 
 def test_an_export_beyond_the_peak_of_its_voltage_is_a_collapse():

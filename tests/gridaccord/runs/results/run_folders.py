@@ -26,7 +26,7 @@ from tests.coordinator.interval.test_intervals import DAY, Hour, offer_all, rts_
 from tests.coordinator.ledger.support import codes
 from tests.support.shortcuts import shortcuts
 from topology.case_files import read_case
-from topology.region_files import write_interconnection, write_region
+from topology.region_files import encode_interconnection, encode_region
 
 ORGANIZATIONS = ("alpha", "beta")
 LOAD, ENERGY_WH = "load-101", 40_000_000
@@ -154,7 +154,7 @@ class RunMaker:
             chains = run / "consortium" / organization / "chains"
             hub = chains / "center"
             _write_ledger(hub, self.net.hub, {})
-            write_interconnection(self.net.cut.interconnection, hub / "interconnection.json")
+            (hub / "interconnection.json").write_bytes(encode_interconnection(self.net.cut.interconnection))
             (hub / "equivalents").mkdir()
             pairs = zip(self.net.cut.regions, self.net.secrets, strict=True)
             for number, (grid, secret) in enumerate(pairs):
@@ -162,7 +162,7 @@ class RunMaker:
                 (hub / "equivalents" / f"{number}.bin").write_bytes(data)
                 batches = self.batches if number == 0 else {}
                 _write_ledger(chains / names[number], self.net.regions[number], batches)
-                write_region(grid, chains / names[number] / "grid.json")
+                (chains / names[number] / "grid.json").write_bytes(encode_region(grid))
         write_events(run, self.events)
         return run
 
