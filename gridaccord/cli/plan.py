@@ -11,10 +11,10 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator.commitment.costs import switches
+from coordinator.commitment.costs import shares_micro, switches
 from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
 from coordinator.commitment.pricing.result import Priced
-from coordinator.commitment.pricing.settlement import payments
+from coordinator.commitment.pricing.settlement import Payment, payments, reserve_bill_micro
 from coordinator.day_ahead.books import DayPlan, names_of
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.interval.statements.topics import Interval
@@ -150,10 +150,14 @@ def _market(priced: Priced, grid: Grid) -> dict[str, object]:
     length_s, count = priced.duration_s, len(priced.terms.intervals)
     sites = sites_of_network(build_dc_network(grid))
 
-    def electric_demand_w(site: str, power_w: int) -> int:
-        return sites.get(site, Site()).withdrawn(power_w)
+    def payments_in(number: int) -> dict[str, Payment]:
+        """Return the payments if every holder keeps its reserve, and the region's own demand shares the bill."""
+        demands_w = [sites.get(one.site, Site()).withdrawn(one.power_w[number]) for one in priced.positions]
+        bill_micro = reserve_bill_micro(priced, number, length_s, missing_w={}, refund_micro=0)
+        charges_micro = [-share for share in shares_micro(bill_micro, demands_w)]
+        return payments(priced, number * length_s, length_s, lambda _: 0, reserve_shares_micro=charges_micro)
 
-    paid = [payments(priced, number * length_s, length_s, lambda _: 0, electric_demand_w) for number in range(count)]
+    paid = [payments_in(number) for number in range(count)]
     positions = [
         {
             "name": one.name,

@@ -1,0 +1,17 @@
+"""`gridaccord plan --day-ahead` prints what each position earns or pays."""
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.cli.plan import _market
+from tests.coordinator.commitment.markets import RESERVE, priced_day, written
+
+
+@pytest.mark.slow
+def test_demand_pays_for_the_reserve_that_units_hold(tmp_path):
+    case = written(tmp_path, RESERVE)
+    grid = ga.read_case(case).grid
+    markets = [_market(planned.priced, grid) for planned in priced_day(case).stage.planned.values()]
+    paid = {position["name"]: position["reserve_payment"] for market in markets for position in market["positions"]}
+    assert (paid["unit-coal"], paid["unit-gas"]) == (2420, 2960)
+    assert paid["load-north"] + paid["load-south"] == pytest.approx(-5380, abs=1e-4)
