@@ -5,9 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from topology.csv_folder.reactive import overlaid
-from topology.grid import Grid, ReactiveData
+from topology.grid import BusData, Grid, ReactiveData
 from topology.matpower.extras import reactive_of
 from topology.matpower.reading import read_tables
+
+__all__ = ["BusData", "read_reactive"]
+"""The manual promises both names in this module."""
 
 
 def read_reactive(case: Path, grid: Grid) -> ReactiveData:
