@@ -11,11 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator.commitment.costs import shares_micro, switches
+from coordinator.commitment.costs import switches
 from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
-from coordinator.commitment.pricing.result import Priced
-from coordinator.commitment.pricing.settlement import Payment, payments, reserve_bill_micro
+from coordinator.commitment.pricing.result import Position, Priced
+from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.day_ahead.books import DayPlan, names_of
+from coordinator.day_ahead.reserve_charges import ReserveCharges
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Home
@@ -138,10 +139,10 @@ def _summary(planned: DayPlan, grid: Grid) -> dict[str, object]:
         {"name": store.name, "power_mw": [power_w / MILLION for power_w in own]}
         for store, own in zip(planned.assets.stores, planned.plan.stores, strict=True)
     ]
-    return {"units": units, "stores": stores} | (_market(planned.priced, grid) if planned.priced else {})
+    return {"units": units, "stores": stores} | (_market(planned, planned.priced, grid) if planned.priced else {})
 
 
-def _market(priced: Priced, grid: Grid) -> dict[str, object]:
+def _market(planned: DayPlan, priced: Priced, grid: Grid) -> dict[str, object]:
     """Return the result of the day-ahead market. Prices are per MWh, and those of reserves per MW and hour."""
 
     def whole(millionths: Sequence[int]) -> list[float]:
@@ -150,14 +151,18 @@ def _market(priced: Priced, grid: Grid) -> dict[str, object]:
     length_s, count = priced.duration_s, len(priced.terms.intervals)
     sites = sites_of_network(build_dc_network(grid))
 
-    def payments_in(number: int) -> dict[str, Payment]:
-        """Return the payments if every holder keeps its reserve, and the region's own demand shares the bill."""
-        demands_w = [sites.get(one.site, Site()).withdrawn(one.power_w[number]) for one in priced.positions]
-        bill_micro = reserve_bill_micro(priced, number, length_s, missing_w={}, refund_micro=0)
-        charges_micro = [-share for share in shares_micro(bill_micro, demands_w)]
-        return payments(priced, number * length_s, length_s, lambda _: 0, reserve_shares_micro=charges_micro)
+    stores = {store.name for store in planned.assets.stores}
 
-    paid = [payments_in(number) for number in range(count)]
+    def demand_w(position: Position, power_w: int) -> int:
+        # As on the chain, charging a store is no demand, because the energy's final consumer pays for the reserve.
+        return 0 if position.name in stores else sites.get(position.site, Site()).withdrawn(power_w)
+
+    def paid_at(start_s: int) -> dict[str, Payment]:
+        payers = ReserveCharges(priced, planned.sharing, start_s, length_s, demand_w)
+        charges_micro = payers.shares_micro({part.subject: part.amount_micro for part in payers.parts({}, 0)})
+        return payments(priced, start_s, length_s, lambda _: 0, reserve_shares_micro=charges_micro)
+
+    paid = [paid_at(number * length_s) for number in range(count)]
     positions = [
         {
             "name": one.name,

@@ -79,7 +79,8 @@ def dearest_first(limits: Iterable[Row]) -> list[Row]:
 
 
 def total_mw(powers: Iterable[Row]) -> float:
-    return sum(power["mw"] for power in powers)
+    total: float = sum(power["mw"] for power in powers)
+    return total
 
 
 def demand_weighted(regions: Iterable[Row]) -> float | None:

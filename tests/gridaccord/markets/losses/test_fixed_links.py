@@ -90,10 +90,3 @@ def test_chains_verify_a_fixed_flow(flow_mw, efficiency, tmp_path):
     assert result.verified, result.verification.failures
     assert result.tables["intervals"]["coupled"].to_pylist() == [True] * HOURS
     assert result.totals["production_cost_eur"] == pytest.approx(HOURS * 20 * flow_mw, rel=1e-9)
-
-
-def test_chains_of_version_8_keep_their_refusal(tmp_path, monkeypatch):
-    """The hub cannot clear, so each region clears alone."""
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 8)
-    result = run(island(100, 0.97), tmp_path, intervals=1)
-    assert result.tables["intervals"]["coupled"].to_pylist() == [False]

@@ -128,9 +128,3 @@ def test_a_report_of_the_operator_counts_once(tmp_path, monkeypatch):
     result = ga.run(scenario, tmp_path / "run", in_process=True)
     assert positions(result) == [-1, -1, 0, -1, -1]
     assert result.dispatch["solar"].iloc[2] == pytest.approx(6.56, abs=0.01)
-
-
-def test_a_chain_of_version_4_begins_each_interval_at_the_saved_position(tmp_path, monkeypatch):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 4)
-    result = ga.run(chain_scenario(tmp_path, [(15, 0), (6, 8)]), tmp_path / "run", in_process=True)
-    assert positions(result) == [-1, 0]

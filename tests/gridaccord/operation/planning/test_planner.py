@@ -10,6 +10,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.errors import CallFailed
+from gridaccord.cli.plan import _values
 from gridaccord.operation.planning.states import Reports
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
@@ -29,6 +30,7 @@ from tests.gridaccord.operation.planning.support import (
 )
 from tests.support.diagnostics import raised
 from tests.support.run_records import read_run
+from topology.case_files import read_case
 
 pytestmark = pytest.mark.slow
 PEAKS_MW = [1.79, 1, 1, 1.79]
@@ -47,6 +49,20 @@ def limits(mw):
 
 
 @pytest.mark.heavy
+def test_the_printed_plan_charges_the_reserve_to_the_load_and_not_to_the_charging_battery(tmp_path):
+    reserve = RESERVE | {"commitment/reserves.csv": "id,direction,required_mw\nspinning,up,0.8\n"}
+    with pilot(tmp_path, series([0.3, 0.3, 1, 1]) | reserve | {"stores.csv": STORES.format(0)}) as live:
+        _, town = live.plan(hours(0, 4))
+    printed = _values(town, read_case(tmp_path / "case").grid, is_priced=True)
+    positions = {position["name"]: position for position in printed["positions"]}
+    battery = positions["storage-bat"]
+    reserve_prices = printed["reserve_prices"]["spinning"]
+    assert any(mw < 0 < price for mw, price in zip(battery["position_mw"], reserve_prices, strict=True))
+    earned = sum(mw * price for mw, price in zip(battery["up_mw"], reserve_prices, strict=True))
+    assert battery["reserve_payment"] == pytest.approx(earned, abs=1e-4)
+    assert positions["load-square"]["reserve_payment"] < 0
+
+
 def test_a_full_battery_in_a_new_forecast_saves_the_starts(tmp_path):
     with pilot(tmp_path, series(PEAKS_MW), is_shared=True) as live:
         live.plan(hours(0, 4), is_priced=False)
