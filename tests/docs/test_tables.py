@@ -1,11 +1,9 @@
 """The manual's copies of the tables in the code are up to date. `--rewrite` renews them."""
 
 import re
-from dataclasses import fields
 
 import pytest
 
-from coordinator.commitment.model import Store, Unit
 from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, Rule
 from docs.generators import generated, payment
 from gridaccord_base.release import sources
@@ -72,7 +70,5 @@ def test_renewing_replaces_all_text_between_two_marks():
 
 def test_the_code_asks_for_each_listed_rule():
     asked = {name.decode() for _, source in sources() for name in re.findall(rb"Rule\.([A-Z_]+)", source)}
-    # `newer_records.py` asks for the rule that a field of a unit or store names.
-    asked |= {field.metadata.get("rule") for asset in (Unit, Store) for field in fields(asset)}
     assert not Rule.__members__.keys() - asked
     assert {rule.since for rule in Rule} == set(SUPPORTED_VERSIONS[1:])

@@ -10,7 +10,6 @@ import pytest
 
 from benchmarks.cluster import Cluster
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.keys import extend_ring, load_ring
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -180,9 +179,9 @@ def test_both_ends_name_the_backup_that_lacks_the_new_key(pair, tmp_path, dials)
     assert "ask its operator to start it" in alerts(other)[0]
 
 
-def test_a_chain_without_the_rule_keeps_the_key(pair, monkeypatch):
-    monkeypatch.setattr(Rule.KEY_SUCCESSION, "since", 99)
-    assert "chain hub: --validator needs protocol version 99" in rotate(pair).err
+def test_a_chain_that_is_not_lifted_keeps_the_key(pair, monkeypatch):
+    monkeypatch.setattr("coordinator.node.setup.trading.is_too_old", lambda _: True)
+    assert "chain hub trades again once its nodes have lifted it" in rotate(pair).err
     assert len(keys_in(pair.home("beta"))) == 1
 
 
