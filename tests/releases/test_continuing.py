@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import time
+from itertools import compress
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -71,7 +72,11 @@ def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_re
     }
     assert not {command: found for command, found in lost.items() if found}
     assert len(stored) > 10
-    assert_same(stored, tables("run"))
+    today = tables("run")
+    if "warnings" in stored:  # Today's report knows more kinds of warnings, and may add their rows.
+        is_known = [kind in stored["warnings"]["kind"] for kind in today["warnings"]["kind"]]
+        today["warnings"] = {name: [*compress(values, is_known)] for name, values in today["warnings"].items()}
+    assert_same(stored, today)
 
 
 def test_a_run_with_voltages_has_the_same_tables_and_keeps_its_ac_check(since_0_5):
