@@ -8,6 +8,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from coordinator.ledger.machine.versions import is_too_old
 from coordinator.market.offers import MICRO
 from gridaccord.api.invoicing import run_to_end
 from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
@@ -77,7 +78,9 @@ async def _send(
         batch = await (
             sender.write(since, whole_balance, progress) if again is None else sender.write_again(again, progress)
         )
-        await record_orders(sender.outbox, ledger, settings.time_zone)
+        # A look at the pending orders does not wait for the lift of an old chain.
+        if batch or cancelled or not is_too_old(ledger.view):
+            await record_orders(sender.outbox, ledger, settings.time_zone)
         write_open_items(folder, ledger)
         waiting = [order for orders in sender.pending_orders().values() for order in orders]
     path = sender.outbox.path / batch.name if batch else None
