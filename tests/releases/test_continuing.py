@@ -206,11 +206,7 @@ def _operate():
         ).json
     until(lambda: HubIntervals.of(read_ledger(Path("new/alpha/chains/hub/ledger.sqlite"))).last)
     printed["prove"] = gridaccord("prove", "new/alpha", "delta", "EUR", "--chain", "south", "--json").json
-    assert not gridaccord(
-        "signal",
-        "new/alpha",
-        "validators",
-        json.dumps({"validators": [f"{name}-validator" for name in MEMBERS]}),
-        "--json",
-    ).json["code"]
+    seats = json.dumps({"validators": [f"{name}-validator" for name in MEMBERS]})
+    signalled = gridaccord("signal", "new/alpha", "validators", seats)
+    assert signalled.code == 0, signalled.err
     return printed
