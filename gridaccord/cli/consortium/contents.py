@@ -96,7 +96,8 @@ def encode_content(kind: str, text: str, asset: str | None = None) -> bytes:
         return _encode_offers(kind, text)
     if kind not in _TRANSACTIONS:
         known = ", ".join((*_TRANSACTIONS, *_OFFERS))
-        raise ConfigurationError(f"there is no transaction of the kind {kind}; use one of {known}")
+        remedy = f"use one of {known}, or `gridaccord signal` for a change"
+        raise ConfigurationError(f"there is no transaction of the kind {kind}; {remedy}")
     return _encode(kind, _TRANSACTIONS[kind], text, asset)
 
 
