@@ -15,8 +15,7 @@ from pydantic import JsonValue
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
-
-_KIND = FolderKind("run")
+from topology.case_files import regions_file
 
 
 def ready_to_resume(folder: RunFolder, scenario: Scenario, say: Callable[[str], None]) -> Scenario:
@@ -25,14 +24,28 @@ def ready_to_resume(folder: RunFolder, scenario: Scenario, say: Callable[[str], 
     A run of other versions moves whole, with its ledgers, keys and parts, and a new one begins in its place.
     """
     scenario = folder.with_gone_files(scenario)
-    start = how_to_start(folder.path, _KIND, scenario.identity, partial(_origin, folder, scenario), resume=True)
+    kind = FolderKind("run", lasting=_inputs_in(folder.path.resolve(), scenario))
+    start = how_to_start(folder.path, kind, scenario.identity, partial(_origin, folder, scenario), resume=True)
     if start is Start.AGAIN:
         scenario.read_case()  # If this release cannot read the case, the run stays where its own release finds it.
-        earlier = set_aside(folder.path, _KIND, say)
+        earlier = set_aside(folder.path, kind, say)
         scenario = scenario.with_series_at(partial(_moved, folder.path.resolve(), earlier.resolve()))
     if start is not Start.CONTINUE:
         folder.begin(scenario, again=True)
     return scenario
+
+
+def _inputs_in(run: Path, scenario: Scenario) -> tuple[str, ...]:
+    """Return the names of the entries of a run's folder that hold the user's own inputs. They stay where they are."""
+    paths = [
+        *(scenario.case / name for name in scenario.case_hashes),
+        *(entry.case for entry in scenario.feeders),
+        *(entry.file for entry in scenario.series),
+        *filter(None, [regions_file(scenario.regions)]),
+        *run.glob("*.y*ml"),
+    ]
+    names = {path.relative_to(run).parts[0] for path in map(Path.resolve, paths) if run in path.parents}
+    return tuple(names - {"scenario.yaml", "series"})
 
 
 def _origin(folder: RunFolder, scenario: Scenario) -> Origin | None:

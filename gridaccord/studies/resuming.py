@@ -45,7 +45,7 @@ class FolderKind(NamedTuple):
     guests: tuple[str, ...] = ()
     """The beginnings of the names that another command writes into the same folder."""
     lasting: tuple[str, ...] = ()
-    """The subfolders that keep the results of each version apart by themselves, and so never move."""
+    """The entries that never move: inputs, and subfolders that keep the results of each version apart."""
     error: type[Exception] = ConfigurationError
     not_empty_error: type[Exception] = FileExistsError
 

@@ -186,3 +186,15 @@ def test_a_run_in_parts_moves_whole(since_0_10):
     before = files("parts-interrupted")
     assert resume("parts-interrupted", "parts").json["verified"]
     assert files("parts-interrupted/earlier/1") == before
+
+
+def test_inputs_inside_the_folder_of_a_run_stay_there(work_in):
+    work_in(RELEASE_0_10)
+    case = read_scenario("inputs/run.yaml").case
+    shutil.copytree(case, Path("interrupted", case.name))
+    shutil.copy("inputs/run.yaml", "interrupted")
+    for _ in range(2):
+        assert gridaccord("run", "interrupted/run.yaml", "--resume", "-o", "interrupted", "--in-process", "--json").json
+    assert not Path("interrupted/earlier/1", case.name).exists()
+    assert is_verified("interrupted")
+    assert is_verified("interrupted/earlier/1")
