@@ -10,7 +10,6 @@ from contextlib import suppress
 
 from actors.backends.backend import Backend
 from actors.cluster.settings import Cluster
-from coordinator.market.tree.layout import TOP
 from gridaccord.runs import codes
 from gridaccord.runs.runner.committees import Committees
 from gridaccord.runs.runner.events import Events
@@ -25,14 +24,8 @@ _LOOK_S = 0.2
 _PARTING = (FaultKind.PARTITION, FaultKind.SILENT)
 
 
-def _shared_seats(scenario: Scenario) -> Committees:
-    """Return the seats for a caller that knows no regions: all organizations validate one hub."""
-    return Committees(scenario.model_copy(update={"committee": None}), (), {TOP: []})
-
-
-def check_network_faults(scenario: Scenario, committees: Committees | None = None) -> None:
+def check_network_faults(scenario: Scenario, committees: Committees) -> None:
     """Raise ConfigurationError if a fault names an unknown organization, or if a partition could never end."""
-    committees = committees or _shared_seats(scenario)
     if problem := scenario.cluster.misfit(committees.organizations):
         raise ConfigurationError(problem)
     known = committees.validators
@@ -56,9 +49,9 @@ def _without_price(committees: Committees, partition: Partition, fault: Fault) -
     return f"{some_of(feeders)} would never get a price from the parent" if feeders else ""
 
 
-def network_warnings(scenario: Scenario, committees: Committees | None = None) -> list[Diagnostic]:
+def network_warnings(scenario: Scenario, committees: Committees) -> list[Diagnostic]:
     """Return a warning for each timeout that is too short for the delay, and for each setting without an effect."""
-    peers = (committees or _shared_seats(scenario)).peers()
+    peers = committees.peers()
     if links := [(name, other) for name, others in peers.items() for other in others]:
         return [*_about_timeouts(scenario, links), *_about_places(scenario.cluster, links)]
     places = ["cluster.delay_ms"] if scenario.cluster.delay_ms else []
@@ -113,13 +106,13 @@ class Network:
         scenario: Scenario,
         backend: Backend,
         events: Events,
-        committees: Committees | None = None,
+        committees: Committees,
         catch_up_s: float = CATCH_UP_S,
     ) -> None:
         """The waits for nodes end after `catch_up_s` without progress."""
         self._catch_up_s = catch_up_s
         self._scenario = scenario
-        self._committees = committees or _shared_seats(scenario)
+        self._committees = committees
         self._was_cut_off = False
         self._backend = backend
         self._events = events

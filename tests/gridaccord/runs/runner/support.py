@@ -16,7 +16,9 @@ import yaml
 
 import gridaccord as ga
 from coordinator.ledger.machine.misconduct import offences
+from coordinator.market.tree.layout import TOP
 from gridaccord.runs.results.run_grid import open_run
+from gridaccord.runs.runner.committees import Committees
 from tests.actors.cluster.ray_nodes import descendants, end, environment
 from tests.gridaccord.support import ROOT, gridaccord
 from topology.csv_folder import write_csv_folder
@@ -135,3 +137,8 @@ def of_kind(found: list[dict[str, Any]], kind: str, **fields: object) -> list[di
 
 def _has(event: Mapping[str, Any], fields: Mapping[str, object]) -> bool:
     return all(event[name] == value for name, value in fields.items())
+
+
+def on_one_hub(scenario):
+    """Return the scenario and its seats without any regions: all organizations validate one hub."""
+    return scenario, Committees(scenario.model_copy(update={"committee": None}), (), {TOP: []})

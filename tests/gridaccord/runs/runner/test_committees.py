@@ -32,7 +32,7 @@ from gridaccord.runs.runner.committees import Committees
 from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.runs.runner.network import Network, check_network_faults, link_delay_s, network_warnings
 from gridaccord_base.errors import ConfigurationError
-from tests.gridaccord.runs.runner.support import PATIENT, events, interrupt, of_kind, run, scenario_file
+from tests.gridaccord.runs.runner.support import PATIENT, events, interrupt, of_kind, on_one_hub, run, scenario_file
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.support.simulation import simulated
@@ -116,15 +116,15 @@ def test_delays_follow_organizations_before_places():
     links = [("alpha", "bravo"), ("bravo", "delta"), ("delta", "bravo"), ("alpha", "delta"), ("charlie", "delta")]
     assert [link_delay_s(given, (), *link) for link in links] == [0.001, 0.11, 0.12, 0.3, 0]
     assert with_patience(given, 1).hub_pace.delay_ms == 300
-    assert not network_warnings(with_patience(given, 1))
+    assert not network_warnings(*on_one_hub(with_patience(given, 1)))
 
 
 def test_a_missing_pair_and_a_slow_fault_are_named():
     partial = scenario(cluster={"delay_ms": {"alpha": {"bravo": 30, "charlie": 100}}})
-    assert "alpha to delta, bravo to charlie" in raised("link-without-delay", network_warnings(partial))
+    assert "alpha to delta, bravo to charlie" in raised("link-without-delay", network_warnings(*on_one_hub(partial)))
     fault = {"kind": "delay", "organizations": ["alpha"], "interval": 0, "delay_ms": 950}
     slow = scenario(cluster={"delay_ms": 50}, faults=[fault])
-    assert "1000 ms" in raised("fault-beyond-timeout", network_warnings(slow))
+    assert "1000 ms" in raised("fault-beyond-timeout", network_warnings(*on_one_hub(slow)))
 
 
 @pytest.mark.parametrize(
@@ -293,7 +293,7 @@ def test_nodes_may_catch_up_for_as_long_as_they_make_progress():
             slow = min(last_height, int(runtime().monotonic_s() - began_s) // 20)
             return {"hub": slow if name == "delta" else 5}
 
-        await Network(scenario(), SimpleNamespace(heights=heights), None).catch_up()
+        await Network(scenario(), SimpleNamespace(heights=heights), None, on_one_hub(scenario())[1]).catch_up()
         return runtime().monotonic_s() - began_s
 
     with simulated():

@@ -8,7 +8,7 @@ import pytest
 from gridaccord.runs.runner.network import check_network_faults, link_delay_s
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
-from tests.gridaccord.runs.runner.support import of_kind, run, scenario_file
+from tests.gridaccord.runs.runner.support import of_kind, on_one_hub, run, scenario_file
 
 
 def fault(kind, names, interval=0, **more):
@@ -34,7 +34,7 @@ def test_delays_add_up_and_a_partition_cuts_only_the_links_between_its_sides():
 )
 def test_an_impossible_partition_is_refused(faults, message):
     with pytest.raises(ConfigurationError, match=message):
-        check_network_faults(Scenario(name="x", case="x", faults=faults))
+        check_network_faults(*on_one_hub(Scenario(name="x", case="x", faults=faults)))
 
 
 @pytest.mark.heavy

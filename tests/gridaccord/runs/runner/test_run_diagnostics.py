@@ -13,7 +13,7 @@ from gridaccord.runs.runner.network import network_warnings
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord_base.verdicts import StrictError
-from tests.gridaccord.runs.runner.support import interrupt
+from tests.gridaccord.runs.runner.support import interrupt, on_one_hub
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.diagnostics import codes_of, raised
@@ -215,7 +215,7 @@ def test_a_run_says_that_its_hub_sees_the_offers_of_a_feeder(tmp_path):
 
 def test_a_delay_has_no_effect_on_one_organization(tmp_path):
     alone = ga.read_scenario(scenario(tmp_path, TWO_BUSES, cluster={"delay_ms": 50}))
-    assert raised("unused-network-setting", network_warnings(alone)).subjects == ("cluster.delay_ms",)
+    assert raised("unused-network-setting", network_warnings(*on_one_hub(alone))).subjects == ("cluster.delay_ms",)
 
 
 def test_missing_bills_and_ledgers_count_until_a_later_try_has_ended_without_them():

@@ -26,7 +26,7 @@ from gridaccord.runs.results.run_grid import open_run
 from gridaccord.runs.runner import driver
 from gridaccord.runs.runner.network import network_warnings
 from tests.actors.cluster.ray_nodes import environment
-from tests.gridaccord.runs.runner.support import METERS, events, interrupt, of_kind, scenario_file
+from tests.gridaccord.runs.runner.support import METERS, events, interrupt, of_kind, on_one_hub, scenario_file
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 from tests.support.diagnostics import raised
@@ -213,7 +213,7 @@ def test_the_wait_for_a_bill_that_never_comes_is_no_trading(tmp_path):
 
 def test_a_delay_beyond_the_pace_gets_a_warning(tmp_path):
     file = small(tmp_path, organizations=4, cluster=SIMULATED | {"delay_ms": 300}, pace={"delay_ms": 300})
-    (warning,) = network_warnings(ga.read_scenario(file))
+    (warning,) = network_warnings(*on_one_hub(ga.read_scenario(file)))
     assert raised("timeout-below-delay", [warning]).startswith("hub_pace.delay_ms is below cluster.delay_ms")
 
 
