@@ -12,7 +12,7 @@ from benchmarks.values.differences import Cell, Values
 from benchmarks.values.simulate import columns_of
 from tests.docs.pages import comparable
 
-_MEASURED_TABLES = {"blocks", "chains", "checks", "faults", "messages", "performance", "rounds"}
+_MEASURED_TABLES = {"blocks", "chains", "checks", "faults", "latencies", "messages", "performance", "rounds"}
 """These depend on keys and on the order of messages, so only their columns are compared."""
 _MEASURED_COLUMN = re.compile(r".*_at|(?!duration).*_s|seconds|height|.*bytes.*|settlement|folder|combination")
 _NUMBER = re.compile(r"(?<![\w.:-])-?\d+(?:,\d{3})*(?:\.\d+)?(?![\w:-])")
