@@ -259,6 +259,8 @@ def test_a_run_goes_on_after_the_loss_of_two_disks(tmp_path, monkeypatch):
     assert before.code == 0, before.err
     for name in MEMBERS[2:]:
         lose_disk(consortium / name, tmp_path / f"backup-{name}")
+    # The run's simulated clock has gone ahead of the real one, and a report must be newer than the last block.
+    monkeypatch.setattr(recovering, "_now_ms", lambda real=recovering._now_ms: real() + 3_600_000)
     agree([consortium / name for name in MEMBERS], tmp_path / "shared")
 
     assert ga.run("inputs/run.yaml", "stopped", resume=True, in_process=True).verified

@@ -10,7 +10,7 @@ import pytest
 import gridaccord as ga
 from coordinator.settings.security import PENALTY_KEYS, SECURITY_KEYS
 from gridaccord.api.studies import StudyWarning
-from gridaccord.cli.clear import clear as command
+from gridaccord.cli import clear as command
 from gridaccord.runs.runner import consortium
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder

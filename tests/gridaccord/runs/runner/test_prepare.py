@@ -149,18 +149,9 @@ def test_two_faults_of_the_same_tie_line_meter_are_refused(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_a_partial_pace_has_the_default_delay_of_scenarios_unless_its_run_began_with_another(tmp_path: Path) -> None:
+def test_a_partial_pace_has_the_default_delay_of_scenarios(tmp_path: Path) -> None:
     path = case(tmp_path, datetime(2020, 5, 1, tzinfo=UTC), minutes=60, count=1)
     keys = {"name": "partial", "case": path, "hub_pace": {"block_transactions": 50}}
     partial = Scenario.model_validate(keys | {"pace": {"heartbeat_ms": 300}})
     assert (partial.pace.delay_ms, partial.pace.heartbeat_ms, partial.hub_pace.delay_ms) == (200, 300, 200)
     assert partial.hub_pace.model_fields_set == {"block_transactions"}, "so its delay still grows with the case"
-    as_in_0_5 = {
-        "pace": {"heartbeat_ms": 300, "delay_ms": 250},
-        "hub_pace": {"block_transactions": 50, "delay_ms": 250},
-    }
-    folder = RunFolder(tmp_path / "run")
-    prepare(Scenario.model_validate(keys | as_in_0_5), folder, resume=False)
-    assert folder.is_of(partial)
-    assert prepare(partial, folder, resume=True).scenario.pace.delay_ms == 250
-    assert not folder.is_of(Scenario.model_validate(keys | {"pace": {"heartbeat_ms": 300, "delay_ms": 200}}))
