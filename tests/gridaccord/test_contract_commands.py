@@ -204,17 +204,18 @@ TYPED |= {"pays": "withdrawn_wh * fee", "values": {"fee": "1.5 ct/kWh"}}
 
 
 @pytest.mark.parametrize(
-    ("version", "lines"),
+    ("dropped", "lines"),
     [
-        (6, {"pays: withdrawn_wh * fee", "fee 1.5 ct/kWh", "zone: Asia/Tokyo"}),
-        (5, {"fee*withdrawn_wh/1000000", "fee 15000000", "local time: UTC+9"}),
+        ({}, {"pays: withdrawn_wh * fee", "fee 1.5 ct/kWh", "zone: Asia/Tokyo"}),
+        ({"pays": "", "quantities": (), "zone": ""}, {"fee*withdrawn_wh/1000000", "fee 15000000", "local time: UTC+9"}),
     ],
 )
-def test_the_other_party_sees_the_typed_terms_if_the_chain_can_store_them(monkeypatch, tmp_path, version, lines):
-    region = Region(version=version)
+def test_the_other_party_sees_the_typed_terms_if_the_contract_has_them(monkeypatch, tmp_path, dropped, lines):
+    """Contracts from before protocol version 6 have only the compiled formula."""
+    region = Region()
     (tmp_path / "terms.yaml").write_text(yaml.safe_dump({"contracts": [TYPED]}))
     monkeypatch.setattr(contract, "_all_regions", lambda home: ["A"])
-    monkeypatch.setattr(contract, "_propose", lambda *given: region.agree(*given[-1].contracts))
+    monkeypatch.setattr(contract, "_propose", lambda *given: region.agree(replace(*given[-1].contracts, **dropped)))
     output_of(region, monkeypatch, "propose", "home", str(tmp_path / "terms.yaml"))
     (number,) = region.contracts.all()
     assert lines <= {*map(str.strip, output_of(region, monkeypatch, "show", "home", number.hex()).splitlines())}
