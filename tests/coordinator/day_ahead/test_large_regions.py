@@ -75,7 +75,7 @@ def test_a_long_statement_needs_version_4(version, code):
 def test_version_3_neither_queues_nor_stores_anything_long():
     chain = Chain(version=3)
     queue = Mempool(chain.chain_id, chain.scheme, chain.machine.kinds)
-    with pytest.raises(InvalidTransaction, match="raise the chain's protocol version to 4"):
+    with pytest.raises(InvalidTransaction, match="once its nodes have lifted it"):
         queue.add(chain.state, chain.transaction("alice", "transfer", bytes(MIB)))
     with pytest.raises(Rejected, match="at most 128 and 1048576"):
         Records(chain.state.view, b"any/").put(b"key", bytes(MIB + 1))

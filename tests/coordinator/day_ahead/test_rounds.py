@@ -20,6 +20,7 @@ class Calls:
 
     def __init__(self, chain: IntervalChain, signer: str) -> None:
         self._chain, self._signer = chain, signer
+        self.genesis = chain.genesis
 
     async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
         return pb.SubmitReply(code=self._chain.block((kind, content), signer=self._signer)[0])
