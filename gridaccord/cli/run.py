@@ -189,7 +189,7 @@ class _Progress(running.RunListener):
 
     def heading(self, prepared: Run) -> None:
         """Print the size of the run and the warnings about its case."""
-        feeders = prepared.committees.parents if prepared.committees else {}
+        feeders = prepared.committees.parents
         regions = [part.region for part in prepared.parts if part.region not in feeders]
         count = len(prepared.intervals)
         self._done = prepared.folder.progress().next_interval

@@ -76,7 +76,7 @@ FORKED_RUNS = (
     Run("day --cases 118_ieee", r"118_ieee .*e-1\d"),
     Run("large_clearing --only 'N-1, 2000_goc'", r"N-1, 2000_goc .* 44,584,6\d\d\.\d\d"),
     Run("security --cases 14_ieee --losses", "PASS  losses are produced within 2 %"),
-    Run("losses --hours 2 --repeats 1", "PASS  LMPs are within 0.02", "at most"),
+    Run("losses --hours 2", "PASS  LMPs are within 0.02", "at most"),
     Run("sizing examples {pypsa_candidates}", r"\| town \| ([\d,.]+) \| \1 \|"),
     Run("sizing cuts {pypsa_candidates} --all --step 12 --years 2 --workers 1", r"2 years, 1 workers: cost [1-9]"),
     Run("sizing pypsa {pypsa_candidates} --all --years 2 --method simplex", r"simplex, 2 years: cost [1-9]"),

@@ -73,6 +73,7 @@ class Run:
     intervals: tuple[Interval, ...]
     times: tuple[str, ...]
     parts: tuple[Part, ...]
+    committees: Committees
     warnings: tuple[Diagnostic, ...] = ()
     """The diagnostics about the input, and about the plans so far."""
     outages: tuple[Fault, ...] = ()
@@ -86,14 +87,13 @@ class Run:
     daily: DailyPlans | None = None
     derates: tuple[Derate, ...] = ()
     """The available power that the owners of all regions declare."""
-    committees: Committees | None = None
     is_new: bool = False
     """True if the folders of the nodes have just been created."""
 
     @property
     def validators(self) -> tuple[str, ...]:
         """The organizations that run a node."""
-        return self.scenario.organizations if self.committees is None else self.committees.validators
+        return self.committees.validators
 
 
 class Driver:
@@ -113,7 +113,7 @@ class Driver:
         self._plans = list(run.plans)
         self._planning: PlanningThread | None = None
         self._homes = {name: run.folder.home(name) for name in run.validators}
-        self._parents = run.committees.parents if run.committees else {}
+        self._parents = run.committees.parents
         self._losses = Losses(self._parents, events, run.folder.logs)
         self._snapshots = {part.region: part.snapshots for part in run.parts}
         self._late_feeders = set[str]()
@@ -241,7 +241,7 @@ class Driver:
         await self._set_plans(interval)
         await self._network.enter(number)
         await self._announce(number, heights)
-        cut_off = cut_off_throughout(run.committees, run.scenario.faults, number) if run.committees else ()
+        cut_off = cut_off_throughout(run.committees, run.scenario.faults, number)
         has_deadline = run.scenario.faults or "step_s" in run.scenario.market.model_fields_set
         patience_s = self._step_s if has_deadline else WAIT_MAX_S
         turns = Turns(self._regions, self._parents, interval, heights, silent, cut_off, patience_s, self._losses)
