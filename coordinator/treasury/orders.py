@@ -57,7 +57,7 @@ _RELAYED = (
 _WITHOUT_MONEY = (
     *("register_participant", "transfer_origin", "claim_origin", "reissue_origin", "links", "consent"),
     *("price_list", "price_series", "community", "hourly_shares", "connections", "amendments", "skip_numbers"),
-    *("invoice_month", "invoice_customers", "payments", "correct_payments", "bank_orders"),
+    *("invoice_month", "invoice_customers", "payments", "correct_payments", "bank_orders", "order_keys"),
 )
 EXEMPT = frozenset((*_MARKET, *_OWED, *_RELAYED, *_WITHOUT_MONEY))
 """A payment between regions is exempt on the hub, because the paying region checks it before it votes."""

@@ -116,7 +116,6 @@ class Promotion:
 
     def lost_files(self) -> Iterator[str]:
         """Say what else the mirror lacks."""
-        yield "not mirrored: newer --key names; check a payment with `gridaccord outcome` before you repeat it"
         if self._note.outdated:
             yield f"not mirrored: the node's {some_of(self._note.outdated)}; copy them from a newer backup"
 

@@ -9,6 +9,7 @@ accounts         money: accounts, escrows, minting and burning
 suspense         the account for stray money
 agreements       actions that need the consent of several participants
 approvals        dual control: orders that need two approvers of an organization
+order_keys       idempotency keys: an order runs once, however often it is signed
 invariants       checks after each block that all money adds up
 state            applies blocks
 meter_log        installations, exchanges, rollovers, corrections and removals of meters

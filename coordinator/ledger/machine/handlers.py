@@ -27,7 +27,7 @@ from coordinator.ledger.formats.envelope import ANY_CHAIN, PAYLOAD_MAX, Holder, 
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX
 from coordinator.ledger.formats.records import PARAMETER
-from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
+from coordinator.ledger.machine import accounts, meter_log, misconduct, order_keys, registry
 from coordinator.ledger.machine.file_digests import FILE, bind_file
 from coordinator.ledger.machine.gateway_batches import allows_gateway_batches
 from coordinator.ledger.machine.readings import READING_LIMITS, reading_rules
@@ -232,6 +232,7 @@ CORE = Module(
         misconduct.EVIDENCE: misconduct.convict,
         READINGS: _readings,
         meter_log.METER_EVENTS: _meter_events,
+        order_keys.ORDER_KEYS: order_keys.on_order_keys,
     },
     changes={
         registry.VALIDATORS: _change_validators,
@@ -244,5 +245,7 @@ CORE = Module(
         "burn": _burn,
         "credit_limit": _credit_limit,
     },
+    since={order_keys.ORDER_KEYS: Rule.ORDER_KEYS.since},
+    dated=(order_keys.USED_KEY,),
 )
 """The module that every chain has."""

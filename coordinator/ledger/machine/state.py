@@ -35,7 +35,7 @@ from coordinator.ledger.formats.records import Participant
 from coordinator.ledger.formats.sizes import SMALL, Sizes, sizes_of
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction
-from coordinator.ledger.machine import approvals
+from coordinator.ledger.machine import approvals, order_keys
 from coordinator.ledger.machine.accounts import QUORUM
 from coordinator.ledger.machine.agreements import Proposal, accept, close, drop_expired, drop_impossible, propose
 from coordinator.ledger.machine.invariants import check_changes
@@ -338,6 +338,7 @@ class Machine:
         transaction = signed.transaction
         sizes = sizes_of(block.version)
         check_size(signed, sizes)
+        order_keys.check_knows_keys(view, transaction)
         participant = participant_of(view, transaction.signer)
         if participant is None:
             raise InvalidTransaction(f"signer {transaction.signer!r} is not registered on this chain")
@@ -372,7 +373,11 @@ class Machine:
         self, view: View, block: BlockContext, signed: SignedTransaction, place: int, refusal: Receipt | None
     ) -> Receipt:
         transaction, before = signed.transaction, view.tree
-        head = block.chain_id, block.height, place, signed.digest(block.chain_id)
+        digest = signed.digest(block.chain_id)
+        head = block.chain_id, block.height, place, digest
+        # This comes first, because a duplicate must neither use up an approval nor end an agreement.
+        if order_keys.is_duplicate(view, transaction):
+            return Receipt(*head, order_keys.DUPLICATE, (), order_keys.DUPLICATE_DETAIL)
         try:
             if refusal is not None:
                 raise Rejected(refusal.code, refusal.detail)
@@ -385,6 +390,8 @@ class Machine:
                 drop_impossible(view, transaction.signer, transaction.content)
             code, detail = (error.code, error.detail) if isinstance(error, Rejected) else (MALFORMED, str(error))
             return Receipt(*head, code, (), detail)
+        if transaction.key is not None:
+            order_keys.use_key(view, transaction.signer, order_keys.UsedKey(transaction.key, digest, block.height))
         return Receipt(*head, DONE, (*events, *self._notify(view, block, events)))
 
     def _run(self, view: View, block: BlockContext, transaction: Transaction) -> Sequence[Event]:

@@ -89,6 +89,9 @@ class _GatewayService:
                 reason = "the certificate does not name this node's participant key; renew it after a rotation"
             elif transaction.kind not in _KINDS or len(request.chain_id) != 32:
                 reason = f"a gateway may send only {', '.join(_KINDS)}, each with the id of its chain"
+            elif transaction.key is not None:
+                # It could use up the key of a payment, which its command would then report as made.
+                reason = "a gateway's transaction must not have an order's key"
             else:
                 signed = sign_transaction(signer, request.chain_id, transaction)
                 if transaction.kind == METER_EVENTS:

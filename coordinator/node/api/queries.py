@@ -16,7 +16,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import refusals_in
-from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, Rule
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.ledger.verification.checkpoint import checkpoint_of, sign_note
 from coordinator.ledger.verification.proofs import prove_finality
@@ -133,6 +133,7 @@ class Queries(StoreThread[TransactionIndex]):
             height=store.state.header.height,
             first_height=store.first_height,
             missing_history=store.missing_history,
+            knows_keys=Rule.ORDER_KEYS.applies(store.state.view),
         )
 
     def extent(self) -> pb.ChainStatus:

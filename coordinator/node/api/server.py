@@ -258,7 +258,11 @@ class LedgerService:
 
     async def participant(self, request: pb.ParticipantRequest, context: Any) -> Any:
         """Return a participant's key and next sequence number."""
-        return await self._read(request.chain_id, context, "participant", request.participant)
+        reply = await self._read(request.chain_id, context, "participant", request.participant)
+        host = self._hosts[request.chain_id]
+        host.mempool.drop_expired(host.execution.delivered)
+        reply.free_sequence = host.mempool.next_sequence(host.execution.delivered, request.participant)
+        return reply
 
     async def account(self, request: pb.AccountRequest, context: Any) -> Any:
         """Return an account with its proof."""

@@ -19,6 +19,7 @@ from coordinator.node.parties.excerpts import Excerpt, join_pages
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, sign_request
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.identity import Credentials, server_name
+from coordinator.node.transactions.signing_again import until_numbered
 from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -59,8 +60,11 @@ class RemoteRegion:
     async def submit(self, kind: str, content: bytes) -> Receipt:
         """Sign a transaction, and return its receipt once it is final. Raises CallFailed.
 
-        All of the receipt is proven, except its `detail`.
+        All of the receipt is proven, except its `detail`. Each kind that a party may send is safe to repeat.
         """
+        return await until_numbered(lambda: self._submit(kind, content))
+
+    async def _submit(self, kind: str, content: bytes) -> Receipt:
         own = await self.read()
         body = Transaction(own.party, own.participant.next_sequence, own.header.height + _VALID_BLOCKS, kind, content)
         signed = sign_transaction(self.signer, self.chain_id, body)
@@ -80,7 +84,8 @@ class RemoteRegion:
             return await self._first_answer(ask)
         except CallFailed as error:
             raise CallFailed(
-                f"{error}; the transaction may be final all the same, so look before you repeat it"
+                f"{error}; the transaction may be final all the same, so look before you repeat it",
+                is_transient=error.is_transient,
             ) from None
 
     def _request(self, node: bytes, content: bytes) -> pb.PartyRequest:

@@ -114,6 +114,10 @@ class PartyService:
             transaction = decode_transaction(content).transaction
             if transaction.signer != party or transaction.kind not in KINDS:
                 raise PeerRefused(f"a party may submit only its own transactions of the kinds {', '.join(KINDS)}")
+            if transaction.key is not None:
+                raise PeerRefused(
+                    "a party's transaction must not have an order's key, which the chain would keep forever"
+                )
             wanted = pb.SubmitRequest(chain_id=request.chain_id, transaction=content, wait=True)
             done = await self._ledger.submit(wanted, context)
             proof = await self._readers[request.chain_id].read(_prove_outcome, done)

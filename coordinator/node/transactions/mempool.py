@@ -19,6 +19,7 @@ from coordinator.ledger.errors import InvalidTransaction, SequenceTaken
 from coordinator.ledger.formats.records import PARTICIPANT, Participant
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.formats.transaction import SignedTransaction
+from coordinator.ledger.machine.order_keys import check_knows_keys
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import LedgerState, allowance, check_size
 from coordinator.node.transactions.old_chains import check_need_not_wait
@@ -123,6 +124,7 @@ class Mempool:
         transaction = signed.transaction
         check_need_not_wait(state.view, transaction.kind, transaction.content)
         check_size(signed, state.view.sizes)
+        check_knows_keys(state.view, transaction)
         if transaction.kind not in self._kinds:
             raise InvalidTransaction(f"this chain does not support transactions of kind {transaction.kind[:60]!r}")
         waiting = self._by_signer.get(transaction.signer, {})

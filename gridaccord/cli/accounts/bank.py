@@ -40,7 +40,8 @@ from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.accounts.party import OwnFolder
 from gridaccord.cli.accounts.statement import Statement, read_statement, still_to_pay
 from gridaccord.cli.consortium.remote import remote_region
-from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, submit_once
+from gridaccord.cli.consortium.sending import submit_once
+from gridaccord.cli.consortium.serve import Address, AsJson, HomePath
 from gridaccord.ledgers.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.terminal import echo, table_console
 from gridaccord_base.errors import ConfigurationError
@@ -235,7 +236,7 @@ async def _confirm(home: Home, chain: ChainFile, payment: BankPayment, address: 
 
 async def _submit(client: Client, home: Home, chain: ChainFile, payment: BankPayment, by_validator: bool) -> str:
     genesis = chain.genesis
-    reply = await submit_once(client, home, genesis, BANK_PAYMENT, payment.encode(), "", by_validator=by_validator)
+    reply = await submit_once(client, home, genesis, BANK_PAYMENT, payment.encode(), by_validator=by_validator)
     if code := _refusal(reply.code, reply.detail):
         return code
     page = await client.call("ListEntries", pb.EntriesRequest(chain_id=genesis.chain_id, prefix=payment_key(payment)))

@@ -33,6 +33,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.consortium.remote import remote_region
+from gridaccord.cli.consortium.sending import Expiring, outcome_command, submit_once
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,
@@ -40,9 +41,7 @@ from gridaccord.cli.consortium.serve import (
     SubmitKey,
     chain_of,
     has_approvers,
-    outcome_command,
     show_outcome,
-    submit_once,
     with_client,
 )
 from gridaccord.cli.strict_check import stop_if_refused
@@ -208,10 +207,10 @@ async def _remit(client: Client, home: Home, wanted: Payment, key: str, *, wait:
 
 async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: str) -> bytes:
     """Sign and submit a payment. Return the digest of its transaction once that is final."""
-    signer, chain_id = load_key(home.path / "keys" / "participant.key"), hub.chain_id
-    known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=wanted.owner))
-    content = sign_payment(wanted, hub, known.height, signer).encoded
-    reply = await submit_once(client, home, hub, "escrow_open", content, key, purpose=repr(wanted).encode())
+    signer = load_key(home.path / "keys" / "participant.key")
+    # The hub keeps the hash of this text with each key, so the text must stay the same in every release.
+    content = Expiring(repr(wanted).encode(), lambda height: sign_payment(wanted, hub, height, signer).encoded)
+    reply = await submit_once(client, home, hub, "escrow_open", content, key)
     if reply.code:
         raise CallFailed(f"the hub refused the payment: {reply.code}: {reply.detail}")
     return reply.digest

@@ -5,6 +5,8 @@ natural_units  reads times, MW and amounts in the contents of transactions
 contents       encodes the contents that users give to `submit` and `signal`
 feeder_status  the lines of `status` about bidding feeders
 remote         finds the nodes of a region whose ledger is elsewhere
+old_keys       reads the `--key` files of earlier releases
+sending        signs and sends a command's transaction, so that it takes effect once
 serve          `gridaccord serve`, `status`, `submit`
 creation       `gridaccord init`, `prepare`, `assemble`
 amending       `gridaccord amend`

@@ -36,10 +36,10 @@ from coordinator.node.setup.members import (
     validator_of,
 )
 from coordinator.node.setup.trading import check_trading
+from coordinator.node.transactions.signing_again import until_numbered
 from coordinator.runtime import runtime
+from gridaccord.cli.consortium.sending import FINAL_WITHIN_S, VALID_BLOCKS
 from gridaccord.cli.consortium.serve import (
-    FINAL_WITHIN_S,
-    VALID_BLOCKS,
     has_approvers,
     view_of,
 )
@@ -232,16 +232,21 @@ async def _register(
     chain_id, address = validators[chain]
     proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
     content = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
+
+    async def attempt(client: Client) -> service_pb.ParticipantReply | None:
+        known = await _participant(client, chain_id, name)
+        if known is not None and known.public_key != new.public_key:
+            body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
+            signed = sign_transaction(_signer_with(home, former, known.public_key), chain_id, body)
+            request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+            reply = await client.call("Submit", request, FINAL_WITHIN_S)
+            if reply.code:
+                raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
+        return known
+
     try:
         async with Client(address, home.credentials("gateway")) as client:
-            known = await _participant(client, chain_id, name)
-            if known is not None and known.public_key != new.public_key:
-                body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
-                signed = sign_transaction(_signer_with(home, former, known.public_key), chain_id, body)
-                request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
-                reply = await client.call("Submit", request, FINAL_WITHIN_S)
-                if reply.code:
-                    raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
+            known = await until_numbered(lambda: attempt(client))
     except CallFailed as error:
         raise CallFailed(f"chain {chain}: {error}; repeat the command to finish the rotation") from None
     echo(f"{chain}: {name} {'is not registered, and needs no key there' if known is None else 'has the new key'}")

@@ -6,11 +6,7 @@ gRPC is imported only where a command needs it, so that other commands start fas
 from __future__ import annotations
 
 import asyncio
-import hashlib
-import os
-import shlex
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -23,18 +19,18 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import SealedOffers, with_salt
-from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, decode_transaction, sign_transaction
 from coordinator.ledger.machine.approvals import APPROVERS, control_of
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.order_keys import DUPLICATE, DUPLICATE_DETAIL
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.files import replace_file, require_posix
-from coordinator.ledger.storage.keys import load_key, load_ring
+from coordinator.ledger.storage.files import require_posix
+from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Level, Log, log_all
-from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.mirror_files import check_not_replaced
 from gridaccord.cli.consortium.feeder_status import bidding_lines, bidding_of
+from gridaccord.cli.consortium.sending import submit_once
 from gridaccord.ledgers.orders import waiting_orders
 from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, open_view, read_ledger, scores_of
 from gridaccord.terminal import echo
@@ -47,12 +43,6 @@ if TYPE_CHECKING:
     from coordinator.node.network.client import Client
     from coordinator.node.setup.metrics import NodeMetrics
 
-VALID_BLOCKS = 1_000
-"""A transaction submitted by a command expires after this many blocks."""
-FINAL_WITHIN_S = 60.0
-"""A command waits this long for its transaction to become final."""
-_BY_VALIDATORS = ("signal", "register_participant")
-"""Only validators may submit these kinds of transactions. The participant `<organization>-validator` signs them."""
 _IN_MARKET_ASSET = ("surplus", "sealing_rules", "allow_debits")
 """The contents of these kinds name no asset, because their money is in the currency of the region's market."""
 
@@ -234,135 +224,25 @@ def submit(
         )
 
 
-def outcome_command(client: Client, home: Home, chain: str, digest: bytes) -> str:
-    """Return the command that asks the same node about a transaction."""
-    options = ("--chain", chain, "--address", client.address)
-    return shlex.join(("gridaccord", "outcome", str(home.path), digest.hex(), *options))
-
-
 def show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
     """Print the outcome of a final transaction. Exit with code 1 if the chain has refused it."""
     shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
     result = "refused" if reply.code else "final"
     echo(json_text(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
     if reply.code:
-        echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
+        # A proven receipt has no detail, and nobody must take a duplicate for an unpaid order.
+        detail = DUPLICATE_DETAIL if reply.code == DUPLICATE else reply.detail
+        echo(f"error: not carried out: {reply.code}: {detail}".removesuffix(": "), err=True)
         raise typer.Exit(1)
-
-
-async def submit_once(
-    client: Client,
-    home: Home,
-    genesis: Genesis,
-    kind: str,
-    content: bytes,
-    key: str,
-    purpose: bytes = b"",
-    tries: int = 8,
-    by_validator: bool = False,
-    force: bool = False,
-) -> pb.SubmitReply:
-    """Sign a transaction, print its digest, submit it, and return the reply once it is final.
-
-    `key` is the idempotency key from the option `--key`, or empty. If it is given, the signed transaction is saved in
-    the node's folder. A later call with the same `key` reuses the saved transaction, which the chain carries out only
-    once. If that transaction was refused or has expired, the call signs a new one.
-
-    Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
-    attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
-
-    A node signs statements with the validator's key too. If one takes the sequence number, the call signs again,
-    up to `tries` times in all. With `by_validator`, that key signs a transaction of any kind. With `force`, the node
-    accepts a change that may stop the chain.
-    """
-    chain_id = genesis.chain_id
-    kept = home.path / "submitted" / _kept_name(genesis.name, key)
-    wanted = hashlib.sha256(kind.encode() + b"\0" + (purpose or content)).digest()
-    by_validator = by_validator or kind in _BY_VALIDATORS
-    name = validator_of(home.settings.organization) if by_validator else home.settings.organization
-    known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=name))
-    signed = None
-    if key and kept.exists():
-        signed, done = await _kept(client, chain_id, known, kept, wanted)
-        if done is not None:
-            echo(f"transaction {done.digest.hex()}", err=True)
-            return done
-    was_sent_before = signed is not None
-    if signed is None:
-        ring = load_ring(home.validator_key if by_validator else home.path / "keys" / "participant.key")
-        body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, kind, content)
-        signed = sign_transaction(ring.among([known.public_key]), chain_id, body)
-        if key:
-            kept.parent.mkdir(exist_ok=True)
-            replace_file(kept, wanted + signed.encoded)
-    digest = signed.digest(chain_id)
-    echo(f"transaction {digest.hex()}", err=True)
-    deadline_s = asyncio.get_running_loop().time() + 1.25 * FINAL_WITHIN_S
-    try:
-        request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True, force=force)
-        reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)
-        return reply
-    except CallFailed as error:
-        if error.is_invalid and not was_sent_before:
-            raise
-        if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed, deadline_s):
-            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1, by_validator, force)
-        until = signed.transaction.valid_until_height
-        again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
-        raise CallFailed(
-            f"{error}; the transaction may still become final until height {until}: check this with"
-            f" `{outcome_command(client, home, genesis.name, digest)}`. Repeat the command {again}"
-        ) from None
-
-
-async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransaction, deadline_s: float) -> bool:
-    """Return whether another transaction with the same sequence number is final by this time of the event loop."""
-    request = pb.ParticipantRequest(chain_id=chain_id, participant=signed.transaction.signer)
-    with suppress(CallFailed, TimeoutError):
-        async with asyncio.timeout_at(deadline_s):
-            while (await client.call("GetParticipant", request)).next_sequence <= signed.transaction.sequence:
-                await asyncio.sleep(0.1)
-            return await client.outcome(chain_id, signed.digest(chain_id)) is None
-    return False
 
 
 async def carry_out(
     client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "", *, force: bool = False
 ) -> None:
     """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal code except `harmless`."""
-    reply = await submit_once(client, home, home.genesis(chain), kind, content, "", force=force)
+    reply = await submit_once(client, home, home.genesis(chain), kind, content, force=force)
     if reply.code not in ("", harmless):
         raise CallFailed(f"chain {chain} refused the transaction of kind {kind}: {reply.code}: {reply.detail}")
-
-
-def _kept_name(chain: str, key: str) -> str:
-    """Return the name of the file that keeps the transaction with this `--key`."""
-    name = f"{chain}-{key}"
-    # Invoice numbers often have a slash, which no file name can hold. A hash has no hyphen, so it equals no other name.
-    return hashlib.sha256(os.fsencode(name)).hexdigest() if "/" in key else name
-
-
-async def _kept(
-    client: Client, chain_id: bytes, known: pb.ParticipantReply, path: Path, wanted: bytes
-) -> tuple[SignedTransaction | None, pb.SubmitReply | None]:
-    """Look up the transaction that an earlier call has saved.
-
-    Return (None, outcome) if it has succeeded, and (transaction, None) if it can still succeed. Otherwise return (None,
-    None).
-    """
-    data = path.read_bytes()
-    if not data.startswith(wanted):
-        raise ConfigurationError(f"{path}: this --key was already used for a different transaction; choose a new one")
-    signed = decode_transaction(data[len(wanted) :])
-    found = await client.outcome(chain_id, signed.digest(chain_id))
-    if found is not None:
-        return None, None if found.code else found
-    body = signed.transaction
-    if body.sequence < known.next_sequence and body.valid_until_height - VALID_BLOCKS + 1 < known.first_height:
-        problem = "the transaction of this --key may have been carried out, so it is not sent again"
-        raise ConfigurationError(f"{path}: {problem}; {known.missing_history} (--address)")
-    is_possible = known.next_sequence <= body.sequence and known.height < body.valid_until_height
-    return (signed if is_possible else None), None
 
 
 def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:

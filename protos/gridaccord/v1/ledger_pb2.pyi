@@ -17,18 +17,20 @@ class Envelope(_message.Message):
     def __init__(self, type: _Optional[int] = ..., payload: _Optional[bytes] = ..., signature: _Optional[bytes] = ...) -> None: ...
 
 class Transaction(_message.Message):
-    __slots__ = ("signer", "sequence", "valid_until_height", "kind", "content")
+    __slots__ = ("signer", "sequence", "valid_until_height", "kind", "content", "key")
     SIGNER_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     VALID_UNTIL_HEIGHT_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
     signer: str
     sequence: int
     valid_until_height: int
     kind: str
     content: bytes
-    def __init__(self, signer: _Optional[str] = ..., sequence: _Optional[int] = ..., valid_until_height: _Optional[int] = ..., kind: _Optional[str] = ..., content: _Optional[bytes] = ...) -> None: ...
+    key: bytes
+    def __init__(self, signer: _Optional[str] = ..., sequence: _Optional[int] = ..., valid_until_height: _Optional[int] = ..., kind: _Optional[str] = ..., content: _Optional[bytes] = ..., key: _Optional[bytes] = ...) -> None: ...
 
 class BlockPayload(_message.Message):
     __slots__ = ("transactions",)

@@ -620,18 +620,22 @@ class ParticipantRequest(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., participant: _Optional[str] = ...) -> None: ...
 
 class ParticipantReply(_message.Message):
-    __slots__ = ("public_key", "next_sequence", "height", "first_height", "missing_history")
+    __slots__ = ("public_key", "next_sequence", "height", "first_height", "missing_history", "free_sequence", "knows_keys")
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
     FIRST_HEIGHT_FIELD_NUMBER: _ClassVar[int]
     MISSING_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    FREE_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_KEYS_FIELD_NUMBER: _ClassVar[int]
     public_key: bytes
     next_sequence: int
     height: int
     first_height: int
     missing_history: str
-    def __init__(self, public_key: _Optional[bytes] = ..., next_sequence: _Optional[int] = ..., height: _Optional[int] = ..., first_height: _Optional[int] = ..., missing_history: _Optional[str] = ...) -> None: ...
+    free_sequence: int
+    knows_keys: bool
+    def __init__(self, public_key: _Optional[bytes] = ..., next_sequence: _Optional[int] = ..., height: _Optional[int] = ..., first_height: _Optional[int] = ..., missing_history: _Optional[str] = ..., free_sequence: _Optional[int] = ..., knows_keys: _Optional[bool] = ...) -> None: ...
 
 class AccountRequest(_message.Message):
     __slots__ = ("chain_id", "owner", "asset")

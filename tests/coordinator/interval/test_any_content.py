@@ -37,6 +37,7 @@ from coordinator.ledger.formats.history import leaves_root
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.meter_log import MeterEvents
+from coordinator.ledger.machine.order_keys import UsedKeys
 from coordinator.ledger.machine.state import Change
 from coordinator.ledger.verification.proofs import EventProof
 from coordinator.market.offers import Step as OfferStep
@@ -113,6 +114,7 @@ RECORDS: dict[str, type[Record]] = {
     "accept": Accepted,
     "mandate": Mandate,
     "meter_events": MeterEvents,
+    "order_keys": UsedKeys,
     "feeder_letter": FromFeeder,
     "parent_letter": ProvenEntry,
 }

@@ -230,9 +230,8 @@ def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
         chain.add()
     block, _ = chain.machine.build(chain.state, [], chain.state.header.time_ms + 1)
     assert block.header.version == NEWEST_VERSION + 1
-    with pytest.raises(
-        InvalidBlock, match="protocol version 10, but this release knows only 1, 2, 3, 4, 5, 6, 7, 8, 9"
-    ) as caught:
+    known = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10"
+    with pytest.raises(InvalidBlock, match=f"protocol version 11, but this release knows only {known}") as caught:
         chain.machine.apply(chain.state, block)
     assert caught.value.field == "version"
 

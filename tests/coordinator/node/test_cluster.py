@@ -190,7 +190,7 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     known = gridaccord("signal", home, "version", json.dumps({"version": NEWEST_VERSION}))
     assert f"a quorum agrees on version {NEWEST_VERSION}" in known.out
     unknown = gridaccord("signal", home, "version", '{"version": 99}')
-    assert "this node runs version 1, 2, 3, 4, 5, 6, 7, 8, 9, not 99; install the new release first" in unknown.err
+    assert "this node runs version 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, not 99; install the new release first" in unknown.err
     failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}')
     assert failed.code == 1
     assert "unknown_participant" in failed.err
@@ -233,7 +233,7 @@ def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
     content = '{"to": "beta", "asset": "EUR", "amount": 77}'
     payment = ("submit", running.home("gamma"), "transfer", content, "--key", "late")
     before = accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR")
-    monkeypatch.setattr("gridaccord.cli.consortium.serve.FINAL_WITHIN_S", 0.5)
+    monkeypatch.setattr("gridaccord.cli.consortium.sending.FINAL_WITHIN_S", 0.5)
     paused = [running.processes[name] for name in ("beta", "delta")]
     try:
         for process in paused:

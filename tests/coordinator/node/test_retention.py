@@ -105,8 +105,9 @@ def test_a_node_forgets_and_names_its_oldest_day(tmp_path):
         assert [files_with(home, piece) for piece in pieces] == [[], [], []]
         assert [report.base_height > 0 for report in audits(cluster)] == [True, False, False, False]
         assert gridaccord("verify", proof).code == 0
+        again = gridaccord(*payment)
+        assert (again.code, again.out.split()[:2]) == (0, [digest, "final"])
         for question in (
-            payment,
             ("outcome", home, digest),
             ("prove", home, "transaction", digest),
             ("recertify", home, proof, "-o", tmp_path / "new.json"),
