@@ -308,7 +308,7 @@ def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(ru
             await call(client, method, request, *rest)
             raise CallFailed("no reply", is_transient=True)
         body = decode_transaction(request.transaction).transaction
-        body = replace(body, valid_until_height=body.valid_until_height - 1)
+        body = replace(body, key=None)
         other = sign_transaction(load_key(Home(running.home("gamma")).validator_key), request.chain_id, body)
         taking = pb.SubmitRequest(chain_id=request.chain_id, transaction=other.encoded, wait=True)
         takers.append(await call(client, method, taking))

@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from coordinator.ledger.errors import KeyFileError
-from coordinator.ledger.formats.transaction import Transaction
+from coordinator.ledger.formats.transaction import OrderKey, Transaction
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.storage.keys import create_key, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token, TokenAway, TokenSigner
@@ -136,10 +136,10 @@ def pay_delta(total_eur):
     until(lambda: balance(view_of(Home(Path("beta")), "valley"), "delta", "EUR") == total_eur * 10**6)
 
 
-def signature(kind, signer="alpha", caller="alpha", role="gateway"):
+def signature(kind, signer="alpha", caller="alpha", role="gateway", key=None):
     async def ask():
         home = Home(Path(signer))
-        body = Transaction(signer, 0, 100, kind, b"").encode()
+        body = Transaction(signer, 0, 100, kind, b"", key).encode()
         async with Client(home.settings.listen, Home(Path(caller)).credentials(role)) as client:
             request = pb.SignRequest(chain_id=home.genesis("hub").chain_id, transaction=body)
             return (await client.call("SignForGateway", request)).signature
@@ -185,6 +185,8 @@ def test_rotations_move_keys_into_a_token_and_a_gateway_cannot_pay(hsm, tmp_path
         for kind in ("transfer", "rotate_key", "signal", "propose", "accept", "mandate", "mint"):
             with pytest.raises(CallFailed, match="permission_denied: a gateway may send only"):
                 signature(kind)
+        with pytest.raises(CallFailed, match="must not have an order's key"):
+            signature("sealed_offers", key=OrderKey(bytes(32), bytes(32)))
         for stranger in ({"caller": "beta"}, {"role": "auditor"}, {"signer": "gamma", "caller": "gamma"}):
             with pytest.raises(CallFailed, match="permission_denied"):
                 signature("sealed_offers", **stranger)

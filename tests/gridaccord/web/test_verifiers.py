@@ -17,6 +17,7 @@ import pytest
 
 from coordinator.economy.contracts.books import id_of
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.ledger.formats.transaction import sign_unique
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.storage.store import Store
 from gridaccord.cli.proofs.provable import KINDS, prove_from
@@ -25,6 +26,7 @@ from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
 from tests.coordinator.ledger.support import Chain
+from tests.coordinator.ledger.test_order_keys import keyed
 from tests.coordinator.treasury.support import EUR, stored, with_treasury
 from tests.gridaccord.markets.support.feeders import controlled_lane
 from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
@@ -52,7 +54,13 @@ def texts(
     old = unpack(FORMAT_2, tmp_path_factory.mktemp("old"))
     node, contract, time = old / "consortium" / "alpha", id_of(TARIFF).hex(), "2024-03-01T09:00Z"
     assert gridaccord("recertify", histories / "true", histories / "2.json", "-o", old / "new.json").code == 0
+    ordering = tmp_path_factory.mktemp("orders")
+    (ordering / "chains" / "north").mkdir(parents=True)
+    chain = Chain(path=ordering / "chains" / "north" / "ledger.sqlite")
+    with_nonce = sign_unique(chain.signer("bob"), chain.chain_id, chain.pay("bob", "alice", 1).transaction, b"\xff" * 8)
+    orders = chain.add(keyed(chain, "alice", 1), keyed(chain, "alice", 1, ahead=1), with_nonce).receipts[:3]
     more = [
+        *((ordering, "transaction", receipt.transaction.hex()) for receipt in orders),
         (node, "bill", "load-4", time),
         (node, "reading", "unit-oil.injected", time),
         (node, "transaction", read_json(old / "printed.json")["submit"]["digest"]),
