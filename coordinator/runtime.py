@@ -48,6 +48,10 @@ class Runtime:
     def monotonic_ns(self) -> int:
         return time.monotonic_ns()
 
+    def uptime_s(self) -> float:
+        """Return a monotonic time that also counts while the computer is suspended."""
+        return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
     def timeout_s(self, usual_s: float) -> float:
         """Return how long to wait for an answer. Nodes that share a process take turns, and need longer."""
         return usual_s

@@ -41,6 +41,9 @@ class SimulatedComputer(Runtime):
     def monotonic_s(self) -> float:
         return self._clock.monotonic_s()
 
+    def uptime_s(self) -> float:
+        return self._clock.now_s()  # A skip of the simulated clock is a suspension.
+
     def monotonic_ns(self) -> int:
         return self._clock.monotonic_ns()
 

@@ -22,9 +22,14 @@ def with_clock_alert(
     sole = [host for host in hosts if host.is_sole_validator]
     disputes_s = check.disputes_s() if sole else {}
     early = [host for host in sole if host.durable_state.header.time_ms / 1000 > now.timestamp() + TOLERANCE_S]
+    lead_s = max((check.lead_s(host.durable_state.header.time_ms / 1000) for host in sole), default=0.0)
     if disputes_s and check.is_outvoted:
         problem = f"{_offset(disputes_s)}, so this node makes no blocks on {_names(sole)}"
         text = f"{problem}: synchronise it by NTP; the node then goes on by itself"
+    elif lead_s:
+        problem = f"the clock has jumped {lead_s:,.0f} s ahead, and no peer confirms it"
+        effect = f"the blocks of {_names(sole)} go on from the time before"
+        text = f"{problem}, so {effect}: synchronise it by NTP; if it is right now, restart the node"
     elif early:
         last_ms = max(host.durable_state.header.time_ms for host in early)
         problem = f"the clock is behind the last block of {_names(early)}, which is dated {utc_text(last_ms / 1000)}"

@@ -8,6 +8,7 @@ block, but a sole validator has nobody to do so. Its `ChainHost` therefore asks 
     otherwise, one agrees                                      goes on, and asks no more until its clock jumps
     none agrees                                                goes on after `WAIT_S`, and keeps asking
 
+If the clock has jumped ahead and no peer agrees, the blocks go on from the time before the jump (`ClockCheck.lead_s`).
 A single peer is never a majority, so it cannot stop a chain. The node never takes its time from a peer.
 """
 
@@ -40,6 +41,8 @@ class ClockCheck(Chain):
         self._transport = transport
         self._on_reply = on_reply
         self._origin_s = _monotonic_origin_s()
+        self._boot_s = _boot_s()
+        """The UTC time of the computer's start, by the clock as it was before any unconfirmed jump."""
         self._asked_since_s = math.inf
         self._is_confirmed = False
         self._peer_origins_s: dict[str, float] = {}
@@ -53,6 +56,17 @@ class ClockCheck(Chain):
         # So soon after the last block, the clock cannot be far ahead. A quick restart thus waits for nobody.
         is_harmless = abs(runtime().time_s() - last_block_s) <= TOLERANCE_S
         return not self.is_outvoted and (is_harmless or self._has_waited)
+
+    def lead_s(self, last_block_s: float) -> float:
+        """Return the seconds by which the clock has jumped ahead, unless a peer has confirmed its time.
+
+        Blocks leave out this lead, because a late chain can catch up, but an early one must wait.
+        """
+        lead_s = _boot_s() - self._boot_s
+        # If the time before the jump lies before the last block, it was the wrong one.
+        is_correction = runtime().time_s() - lead_s < last_block_s - TOLERANCE_S
+        self._notice_jump()
+        return 0.0 if self._is_confirmed or lead_s <= TOLERANCE_S or is_correction else lead_s
 
     @property
     def is_outvoted(self) -> bool:
@@ -102,6 +116,8 @@ class ClockCheck(Chain):
             return
         self._peer_origins_s[organization] = utc_s - (asked_s + now_s) / 2
         self._is_confirmed = abs(self._ahead_s()[organization]) <= TOLERANCE_S and not self.is_outvoted
+        if self._is_confirmed:
+            self._boot_s = _boot_s()
         self._on_reply()
 
     def _ahead_s(self) -> dict[str, float]:
@@ -120,6 +136,10 @@ class ClockCheck(Chain):
             self._asked_since_s = math.inf
             self._is_confirmed = False
             self._peer_origins_s.clear()
+
+
+def _boot_s() -> float:
+    return runtime().time_s() - runtime().uptime_s()
 
 
 def _monotonic_origin_s() -> float:

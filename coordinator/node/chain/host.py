@@ -464,9 +464,11 @@ class ChainHost:
     def _read_clock(self) -> bool:
         """Advance the time of consensus, unless the clock is in doubt. Return whether the chain may go on."""
         now_ns = runtime().time_ns()  # The check comes second, so that it sees every jump that this time includes.
-        check = self._clock_check if self.is_sole_validator else None
-        if check is not None and not check.allows_block(self.execution.delivered.header.time_ms / 1000):
-            return False
+        if self._clock_check is not None and self.is_sole_validator:
+            last_block_s = self.execution.delivered.header.time_ms / 1000
+            now_ns -= round(self._clock_check.lead_s(last_block_s) * 1e9)
+            if not self._clock_check.allows_block(last_block_s):
+                return False
         self._now_ns = max(self._now_ns, now_ns)
         return True
 

@@ -90,11 +90,29 @@ def test_a_region_waits_briefly_at_most_unless_its_peers_outvote_it(tmp_path, ah
     assert seconds_to_first_block(pause_s=2) == 1
     assert WAIT_S <= seconds_to_first_block() <= WAIT_S + 2
 
-    # Nothing protects a region that is cut off and has a wrong clock too, but its alert names the cause.
+    # Nothing protects a region that is cut off and starts with a wrong clock, but its alert names the cause.
+    market.stop("beta")
     ahead_s["beta"] = 600
+    market.start("beta")
     time.sleep(WAIT_S + 3)
     ahead_s["beta"] = 0
     Simulation.current.network.cut_off = set()
     time.sleep(5)
     assert "the clock is behind the last block of city" in market.alerts("beta")[0]
     assert (tmp_path / "beta.log").read_text().count("clock set back") == 1
+
+
+@simulated()
+def test_a_region_that_is_cut_off_goes_on_from_the_time_before_a_jump(tmp_path, ahead_s):
+    market = TwoTowns(tmp_path, 900)
+    time.sleep(10)
+    Simulation.current.network.cut_off = {"beta"}
+    Simulation.current.network.end_broken_calls()
+    ahead_s["beta"] = 86_400
+    time.sleep(25)
+    assert 0 <= age_s(market) < 10
+    assert "the clock has jumped 86,400 s ahead, and no peer confirms it" in market.alerts("beta")[0]
+    ahead_s["beta"] = 0
+    time.sleep(60)
+    assert 0 <= age_s(market) < 20
+    assert not any("clock" in text for text in market.alerts("beta"))
