@@ -3,7 +3,8 @@
 balances  the balance of each party on a chain, and the closing of each day
 bank      records payments that were made at a bank
 surplus   pays out the surplus of a neutral account
-orders    which transactions need the approvers of an organization
+judgements  which kinds of transactions and signals need the approvers of an organization, and why
+orders    the order in a transaction, with its amount
 module    the ledger module
 cover     debts and free money, and whether a limit is near
 """

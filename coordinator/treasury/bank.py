@@ -44,6 +44,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import (
     CURRENT,
     committee,
+    own_keys,
     participant_of,
     present_name,
     registered_key,
@@ -213,11 +214,12 @@ def _seat_key(context: Context, validators: ValidatorSet) -> bytes:
 
     After a rotation, a seat keeps the former key for two epochs. So a chain finds its own validators by name, as for
     signals. A hub knows a region's validators only by their keys, because the hub's quorum controls its own names.
+    It follows only those rotations that the former key has signed.
     """
     key = registered_key(context.view, context.signer)
     if validators.chain_id == context.block.chain_id and Rule.ROTATED_CONFIRMERS.applies(context.view):
         return dict(committee(context.view, CURRENT).members).get(context.signer, key)
-    return key
+    return next((own for own in own_keys(context.view, context.signer) if own in validators.public_keys), key)
 
 
 def _has_quorum(context: Context, payment: BankPayment, validators: ValidatorSet) -> bool:
@@ -225,7 +227,7 @@ def _has_quorum(context: Context, payment: BankPayment, validators: ValidatorSet
     seat_key = _seat_key(context, validators)
     if seat_key not in validators.public_keys:
         problem = f"only the payee's validators can confirm a payment, and {context.signer} is none"
-        raise Rejected("not_payee", f"{problem}; after a rotation, wait until its node votes with the new key")
+        raise Rejected("not_payee", f"{problem}; after a new seat or key, wait until its node votes with that key")
     prefix = _CONFIRMED + payment.id
     content = payment.encode()
     context.records.put(prefix + seat_key, content)

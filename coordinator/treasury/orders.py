@@ -1,66 +1,64 @@
-"""Judges each kind of transaction for dual control (`coordinator/ledger/machine/approvals.py`).
+"""Finds the order in a transaction, for dual control (`coordinator/ledger/machine/approvals.py`).
 
-A kind is counted towards the daily amount, or always needs approval, or is `EXEMPT`. A kind that nobody has judged,
-such as that of an outside module, always needs approval. docs/guides/approvers.md gives the reasons.
-
-A validator acts for its organization. Its signals are judged by their change, and those about money are counted. A
-change that decides who holds money, or that nobody has judged, needs approval where one validator is the whole quorum.
+`judgements.py` says which kinds need approval, and why. This module reads their amounts, and leaves out the cases that
+a judgement names. A validator acts for its organization, and its signals are judged by their change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from coordinator.economy import remittances
-from coordinator.economy.contracts import CONTRACTS, END
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.economy.contracts import CONTRACTS
+from coordinator.escrow.ledger.approving import PAYMENT
+from coordinator.escrow.ledger.handlers import REPLAY, NewRegion, RegionChange, Replay
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
+from coordinator.interval.chain.region.resuming import RESUME, Resumption
 from coordinator.interval.chain.region_records import Mandate
 from coordinator.interval.statements.letters import NewFeeder
+from coordinator.interval.statements.shipments import Cargo
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.agreements import AGREEMENT, Accepted, Agreement, Proposal
 from coordinator.ledger.machine.approvals import (
     APPROVERS,
+    LOST_APPROVERS,
     ORDER,
     Amounts,
+    LostApprovers,
     Order,
     control_of,
+    orders_of,
     organization_of,
     policy_of,
 )
-from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.machine.registry import CURRENT, committee, is_pseudonym
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records
 from coordinator.treasury.bank import BANK_PAYMENT, BankPayment
+from coordinator.treasury.judgements import SIGNALS, TRANSACTIONS, Approval
 from coordinator.treasury.surplus import SURPLUS, Payout
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.grid import feeder_resource
 
-_MARKET = (
-    *("interval_offers", "sealed_offers", "open_offers", "interval_target", "tie_outage", "grid_change"),
-    *("day_ahead_models", "day_ahead_plan", "day_ahead_release", "day_ahead_instructions", "day_ahead_derates"),
-    *("day_ahead_message", "day_ahead_leave", "day_ahead_result"),
-    *("register_device", "rotate_device_key", "readings", "meter_events"),
+_EXEMPT_BEFORE_V10 = frozenset(("register_participant", "escrow_region"))
+_EXEMPT_CHANGES_BEFORE_V10 = frozenset(
+    (
+        *("replay", "resume", "invoices", "file"),
+        *("interval_rules", "sealing_rules", "coupling_rules", "day_ahead_rules", "connection_limits", "limit"),
+        *("terms", "ties", "sites", "departure", "thaw", "version", "frozen", "lost_approvers"),
+    )
 )
-_OWED = ("pay_debt", "escrow_suspense")
-_RELAYED = (
-    *("escrow_open", "escrow_event", "escrow_receipt", "escrow_boundary", "escrow_hub_boundary", "escrow_fork"),
-    *("statement", "feeder_letter", "parent_letter", "evidence", "escrow_region"),
-)
-_WITHOUT_MONEY = (
-    *("register_participant", "transfer_origin", "claim_origin", "reissue_origin", "links", "consent"),
-    *("price_list", "price_series", "community", "hourly_shares", "connections", "amendments", "skip_numbers"),
-    *("invoice_month", "invoice_customers", "payments", "correct_payments", "bank_orders", "order_keys"),
-)
-EXEMPT = frozenset((*_MARKET, *_OWED, *_RELAYED, *_WITHOUT_MONEY))
-"""A payment between regions is exempt on the hub, because the paying region checks it before it votes."""
+"""Other changes without an amount needed approval only where one validator was the whole quorum."""
+_WITHOUT_MONEY = (Cargo.EXPORTED, Cargo.DEVIATED_WH, Cargo.ASSUMED_WH)
 
 
 def _transferred(_context: Context, content: bytes) -> tuple[str, int]:
@@ -116,6 +114,28 @@ def _added_limits(context: Context, content: bytes) -> Amounts:
     return tuple((asset, limit - books.limit(change.name, asset)) for asset, limit in change.limits)
 
 
+def _replayed(context: Context, content: bytes) -> Order:
+    settlements = Replay.decode(content).settlements
+    amounts = Counter[str]()
+    for leg in (leg for settlement in settlements for leg in settlement.legs):
+        amounts[leg.asset] += abs(leg.amount)
+    # The watermark moves on while the approvers read the order.
+    return _order(context, SIGNAL, amounts.items(), Change(REPLAY, Replay(None, settlements).encode()).encode())
+
+
+def _resumed(context: Context, content: bytes) -> Order:
+    change = Resumption.decode(content)
+    shipments = [one.shipment for one in (*change.only_on_hub, *change.only_here)]
+    shipments += (one for lost in change.intervals for one in lost.changes if one.cargo not in _WITHOUT_MONEY)
+    amount = sum(abs(one.amount) for one in shipments) + sum(abs(lost.exchanged_micro) for lost in change.intervals)
+    # The rest of the content changes with each shipment, so the approvers sign only the amount.
+    return _order(context, SIGNAL, [(_market_asset(context), amount)], Change(RESUME, b"").encode())
+
+
+def _new_region(context: Context, content: bytes) -> Order:
+    return _order(context, "escrow_region", NewRegion.decode(content).limits, content)
+
+
 COUNTED: Mapping[str, Callable[[Context, bytes], tuple[str, int]]] = {
     "transfer": _transferred,
     "mint": _issued,
@@ -126,41 +146,49 @@ COUNTED: Mapping[str, Callable[[Context, bytes], tuple[str, int]]] = {
     BANK_PAYMENT: _recorded,
 }
 """For each kind, the asset and the micro-units that a transaction moves or newly commits."""
-ALWAYS = (PROPOSE, ACCEPT, END, "mandate", "rotate_key", APPROVERS)
-"""These kinds commit an unknown amount, or change who controls the money."""
-
 COUNTED_CHANGES: Mapping[str, Callable[[Context, bytes], Amounts]] = {
     "mint": lambda *given: (_issued(*given),),
     "burn": lambda *given: (_issued(*given),),
     "credit_limit": lambda *given: (_added_credit(*given),),
     SURPLUS: lambda *given: (_paid_out(*given),),
-    "feeder": lambda *given: (_added_collateral(*given),),
     "region": _added_limits,
 }
-EXEMPT_CHANGES = frozenset(
-    (
-        *("replay", "resume", "invoices", "file"),  # Nodes signal these unattended, as they sign bills.
-        *("interval_rules", "sealing_rules", "coupling_rules", "day_ahead_rules", "connection_limits", "limit"),
-        *("terms", "ties", "sites", "departure", "thaw", "version", "frozen", "lost_approvers"),
-    )
-)
-"""A sole validator needs approval for all other changes. With `validators`, `participants` and `resource`, it could
-hand its seat, an account or a resource's revenue to a key without approvers."""
+_COUNTED_CHANGES_BEFORE_V10: Mapping[str, Callable[[Context, bytes], Amounts]] = {
+    **COUNTED_CHANGES,
+    "feeder": lambda *given: (_added_collateral(*given),),
+}
+UNATTENDED: Mapping[str, Callable[[Context, bytes], Order]] = {
+    "escrow_region": _new_region,
+    REPLAY: _replayed,
+    RESUME: _resumed,
+}
+"""The transactions and changes with an amount that a node sends by itself."""
 
 
 def order_of(context: Context, kind: str, content: bytes) -> Order | None:
     """Return the order in a transaction, or None if it needs no approval. Raises Rejected, DecodeError."""
     signer = context.signer
     organization = organization_of(context.view, signer)
+    is_v10 = Rule.APPROVED_SIGNALS.applies(context.view)
     if kind == SIGNAL:
-        return _signalled(context, organization, content)
-    if kind in EXEMPT or (kind == "mandate" and not Mandate.decode(content).agent):
+        return _signalled(context, content) if is_v10 else _signalled_before_v10(context, organization, content)
+    approval = TRANSACTIONS.get(kind)
+    if approval is Approval.NEVER or kind == PAYMENT or (kind in _EXEMPT_BEFORE_V10 and not is_v10):
         return None
-    if kind in COUNTED:
+    if approval is Approval.COUNTED_IF_ALONE:
+        return _unattended(context, kind, content)
+    if kind == "mandate" and not Mandate.decode(content).agent:
+        return None
+    if kind == "register_participant":
+        name = parse(pb.NewParticipant, content, PAYLOAD_MAX).participant
+        return None if is_pseudonym(name) else Order(organization, kind, (), content)
+    if approval is Approval.COUNTED:
         asset, amount = COUNTED[kind](context, content)
         return Order(organization, kind, ((asset, amount),), content) if amount > 0 else None
+    if approval is None and is_v10 and signer != organization:
+        return Order(organization, kind, (), b"", content)
     if control_of(context.view, signer) is None:
-        return None  # The other transactions of a validator bind none of its organization's money.
+        return None  # The agreements and the key of a validator bind none of its organization's money.
     if kind == PROPOSE:
         return _consent(signer, Proposal((), Agreement.decode(content)))
     if kind == ACCEPT:
@@ -169,19 +197,55 @@ def order_of(context: Context, kind: str, content: bytes) -> Order | None:
     if kind == APPROVERS:
         # The approvers sign the keys too. A quorum could otherwise replace a key after they have approved the name.
         return Order(signer, kind, (), policy_of(context.view, signer, content).encode())
-    return Order(signer, kind, (), content) if kind in ALWAYS else Order(signer, kind, (), b"", content)
+    return Order(signer, kind, (), content) if approval else Order(signer, kind, (), b"", content)
 
 
-def _signalled(context: Context, organization: str, content: bytes) -> Order | None:
+def _signalled(context: Context, content: bytes) -> Order | None:
     """Return the order in a signal, or None if it needs no approval."""
+    change = Change.decode(content)
+    approval = SIGNALS.get(change.kind)
+    if approval is Approval.NEVER or _declares_own_approvers_lost(context, change):
+        return None
+    if approval is Approval.COUNTED_IF_ALONE:
+        return _unattended(context, change.kind, change.content)
+    has_openers = change.kind == "region" and RegionChange.decode(change.content).openers is not None
+    is_counted = approval is Approval.COUNTED and not has_openers
+    return _order(context, SIGNAL, COUNTED_CHANGES[change.kind](context, change.content) if is_counted else (), content)
+
+
+def _signalled_before_v10(context: Context, organization: str, content: bytes) -> Order | None:
     if not Rule.APPROVED_VOTES.applies(context.view):
         return None
     change = Change.decode(content)
-    if change.kind in COUNTED_CHANGES:
-        amounts = tuple(added for added in COUNTED_CHANGES[change.kind](context, change.content) if added[1] > 0)
+    if read_amounts := _COUNTED_CHANGES_BEFORE_V10.get(change.kind):
+        amounts = tuple(added for added in read_amounts(context, change.content) if added[1] > 0)
         return Order(organization, SIGNAL, amounts, content) if amounts else None
-    is_alone = committee(context.view, CURRENT).quorum == 1
-    return Order(organization, SIGNAL, (), content) if is_alone and change.kind not in EXEMPT_CHANGES else None
+    is_covered = committee(context.view, CURRENT).quorum == 1 and change.kind not in _EXEMPT_CHANGES_BEFORE_V10
+    return Order(organization, SIGNAL, (), content) if is_covered else None
+
+
+def _order(context: Context, kind: str, amounts: Iterable[tuple[str, int]], content: bytes) -> Order:
+    """Return an order with the positive amounts. Without any, it always needs approval."""
+    positive = tuple((asset, min(amount, INT64_MAX)) for asset, amount in amounts if amount > 0)
+    return Order(organization_of(context.view, context.signer), kind, positive, content)
+
+
+def _unattended(context: Context, kind: str, content: bytes) -> Order | None:
+    """Return the order in what a node sends by itself, if it has an amount and no other organization must agree."""
+    view = context.view
+    seated = committee(view, CURRENT)
+    organization = organization_of(view, context.signer)
+    if sum(organization_of(view, name) == organization for name in seated.names) < seated.quorum:
+        return None
+    order = UNATTENDED[kind](context, content)
+    return order if order.amounts else None
+
+
+def _declares_own_approvers_lost(context: Context, change: Change) -> bool:
+    if change.kind != LOST_APPROVERS:
+        return False
+    queued = orders_of(context.view, organization_of(context.view, context.signer))
+    return LostApprovers.decode(change.content).order in [proposal.agreement.id for proposal in queued]
 
 
 def _consent(signer: str, proposal: Proposal) -> Order | None:

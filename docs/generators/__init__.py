@@ -9,7 +9,7 @@ keys      keys of YAML files
 columns   columns of results, and metrics
 diagnostics  the codes of diagnostics
 exports   the public names of the package
-rules     protocol rules and refused combinations
+rules     protocol rules, approvals and refused combinations
 payment   the steps from an offer to its payment. They take a run, so a slow test of their own renews them
 """
 
@@ -33,5 +33,6 @@ def generated() -> dict[str, str]:
         **diagnostics.code_tables(),
         "exports": exports.exports(),
         "protocol": rules.protocol(),
+        "approvals": rules.approvals(),
         "combinations": rules.combinations(),
     }

@@ -9,6 +9,7 @@ joint_optimum   proves the joint optimum from the ledgers of hubs
 market_audit    audits the ledgers of a node together with its grid files
 node_ledger     reads resources, devices and final readings from a node's ledger
 reconciliation  compares the ledgers of a region and its hub
+changes         the forms of the changes that validators signal, and their text
 orders          an order for approvers as text, and the orders that wait
 meter_keys      the keys of meters that cannot sign
 verify          checks a proof file. It imports nothing of GridAccord, and visitors download it

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
-from decimal import Decimal
 
 from coordinator.economy.contracts import END, End
 from coordinator.economy.remittances import Allowance, Remittance
 from coordinator.escrow.ledger.approving import PAYMENT, Legs
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.ledger.handlers import NewRegion, RegionChange, Replay
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.letters import NewFeeder
 from coordinator.ledger.machine.agreements import Agreement, Proposal
 from coordinator.ledger.machine.approvals import APPROVERS, SIGNATURES, Amounts, Order, Policy, order_in, orders_of
 from coordinator.ledger.machine.registry import QUORUM
 from coordinator.ledger.machine.state import ACCEPT, SIGNAL, Change
-from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
 from coordinator.treasury.bank import BANK_PAYMENT, BankPayment
+from gridaccord.ledgers.changes import change_text, decimal_text
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord_base.text import printable, utc_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -97,6 +97,13 @@ def _act(order: Order) -> str:
             return f"accepts an agreement of the kind {agreement.kind} between {', '.join(agreement.parties)}"
         case kind if kind == SIGNAL:
             return f"signals that the chain {_change(order, Change.decode(content))}"
+        case "register_participant":
+            new = pb.NewParticipant.FromString(content)
+            return f"registers the participant {new.participant} with the key {new.public_key.hex()}"
+        case "escrow_region":
+            region = NewRegion.decode(content)
+            keys = ", ".join(key.hex()[:16] for key in region.public_keys)
+            return f"registers the region {region.name} (keys {keys}), which may owe {money}"
         case "rotate_key":
             return f"replaces its key by {pb.NewKey.FromString(content).public_key.hex()}"
         case kind if kind == APPROVERS:
@@ -109,15 +116,23 @@ def _change(order: Order, change: Change) -> str:
     money = money_text(order.amounts)
     content = change.content
     match change.kind:
-        case "mint" | "burn" | "credit_limit":
+        case "mint" | "burn" | "credit_limit" if money:
             return _act(replace(order, kind=change.kind, content=content))
-        case "surplus":
+        case "surplus" if money:
             return f"pays out {money} of its surplus"
-        case "feeder":
+        case "replay":
+            sums = Counter[tuple[str, str]]()
+            for leg in (leg for settlement in Replay.decode(content).settlements for leg in settlement.legs):
+                sums[leg.account.decode(errors="replace"), leg.asset] += leg.amount
+            shares = (f"{money_text(((asset, amount),))} for {owner}" for (owner, asset), amount in sums.items())
+            return f"applies the settlements again that a recovery has dropped: {', '.join(shares)}"
+        case "resume":
+            return f"books {money} for the intervals and payments that a recovery has dropped"
+        case "feeder" if money:
             terms = NewFeeder.decode(content)
             keys = ", ".join(key.hex()[:16] for key in terms.public_keys)
             return f"gives feeder {terms.name} (keys {keys}) {money} more collateral"
-        case "region":
+        case "region" if money:
             region = RegionChange.decode(content)
             openers = "" if region.openers is None else f", with the openers {', '.join(region.openers) or 'none'}"
             return f"raises the limit of {region.name} by {money} to {money_text(region.limits)}{openers}"
@@ -130,13 +145,9 @@ def _change(order: Order, change: Change) -> str:
             found = NamedResource.decode(content)
             agent = f", with the agent {found.resource.agent}" if found.resource.agent else ""
             return f"connects {found.name} for the owner {found.resource.owner}{agent}"
-    return f"makes a change of the kind {change.kind}: {content.hex()}"
+    return f"makes a change of the kind {change.kind}: {change_text(change)}"
 
 
 def money_text(amounts: Amounts) -> str:
     """Return amounts with cents, and with more digits where they have any."""
-    texts = []
-    for asset, micro in amounts:
-        whole, _, fraction = f"{Decimal(micro) / MICRO:,.6f}".partition(".")
-        texts.append(f"{whole}.{fraction.rstrip('0'):0<2} {asset}")
-    return " and ".join(texts)
+    return " and ".join(f"{decimal_text(micro)} {asset}" for asset, micro in amounts)

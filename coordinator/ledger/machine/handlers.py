@@ -152,6 +152,8 @@ def _rotate_key(context: Context, content: bytes) -> None:
     if message.device:
         raise Rejected("malformed", "rotate_key replaces the signer's own key; use rotate_device_key for a device")
     _check_participant_key(context, context.signer, message.public_key, message.possession)
+    if Rule.ROTATED_PAYEES.applies(context.view):
+        registry.note_own_rotation(context.view, context.signer, message.public_key)
     registry.rotate_key(context.view, context.signer, message.public_key)
 
 

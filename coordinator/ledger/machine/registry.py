@@ -40,6 +40,8 @@ VALIDATORS = "validators"
 """The kind of change that chooses a new set of validators."""
 _SIGNALS = b"signal/"
 _SUCCESSOR, _FORMER, _FORMER_MAX = b"successor/", b"former/", 64
+_ROTATED = b"rotated/"
+_OWN_KEYS_MAX = 8
 _SIGNAL_MS = 30 * 86_400_000
 
 
@@ -186,6 +188,19 @@ def rotate_key(view: View, name: str, public_key: bytes) -> None:
     if name in pending.names:
         members = tuple((member, public_key if member == name else key) for member, key in pending.members)
         view.put(Committee.key(PENDING), Committee(members).encode())
+
+
+def note_own_rotation(view: View, name: str, public_key: bytes) -> None:
+    """Note that a participant's present key has chosen its next one."""
+    view.put(_ROTATED + public_key, registered_key(view, name))
+
+
+def own_keys(view: View, name: str) -> list[bytes]:
+    """Return a participant's key and its last former ones, newest first. A key that a quorum has set ends the list."""
+    keys = [registered_key(view, name)]
+    while len(keys) < _OWN_KEYS_MAX and (former := view.get(_ROTATED + keys[-1])):
+        keys.append(former)
+    return keys
 
 
 def rotate_device_key(view: View, name: str, public_key: bytes) -> None:

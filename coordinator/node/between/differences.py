@@ -107,7 +107,7 @@ class Settlements:
         if any(one.opened_ms > accepted_ms + CLOCKS_MS for one in lost):
             remedy = "if the chain went on from a backup, its validators run `gridaccord recover --accept-loss` again"
         else:
-            remedy = "the running nodes apply them again; register and fund the accounts that they name"
+            remedy = "the running nodes apply them again; register and fund their accounts, or approve their order"
         yield from self._by_asset(lost, 1, "lacks {count} that the hub has committed", remedy)
         remedy = "the hub has dropped blocks; agree on the amount with them, and settle it outside the chains"
         yield from self._by_asset(self._uncommitted, -1, "has applied {count} that the hub lacks", remedy)

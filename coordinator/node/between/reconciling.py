@@ -21,6 +21,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.resuming import RESUME, resumed
 from coordinator.interval.party.resumption import next_resumption
 from coordinator.ledger.errors import InvalidTransaction, Rejected
+from coordinator.ledger.machine.approvals import NEEDS_APPROVAL
 from coordinator.ledger.machine.state import SIGNAL, Change, LedgerState
 from coordinator.node.between.differences import (
     Cause,
@@ -61,6 +62,8 @@ class Reconciler:
         self._settlements = Settlements(name, partial(_read, hub.reader), partial(_read, region.reader))
         self._since_s: dict[tuple[Cause, str], float] = {}
         self._signalled: dict[str, Change] = {}
+        self._unapproved: set[str] = set()
+        """The kinds of changes that wait for the organization's approvers."""
         self.differences: list[Difference] = []
         """The differences that have lasted."""
         self.is_restoring = self._may_restore
@@ -144,7 +147,8 @@ class Reconciler:
         self.is_restoring &= is_comparing or self._is_held or replaying is not None
         new = [one for one in (resumption, replaying) if one is not None and one != self._signalled.get(one.kind)]
         for change in new:
-            await self._signal(change)
+            if change.kind == RESUME or RESUME not in self._unapproved or not self._must_resume(region):
+                await self._signal(change)
         if is_comparing:
             self._progress_s = runtime().monotonic_s()
         return bool(new)
@@ -156,6 +160,12 @@ class Reconciler:
             self._log.warning("restoring not signalled", kind=change.kind, reason=str(error))
             await asyncio.sleep(_LOOK_S)
             return
+        if outcome.receipt.code == NEEDS_APPROVAL:
+            self._unapproved.add(change.kind)
+            self._log.warning("restoring waits for approvers", kind=change.kind, reason=outcome.receipt.detail)
+            await asyncio.sleep(_LOOK_S)
+            return
+        self._unapproved.discard(change.kind)
         self._signalled[change.kind] = change
         self._progress_s = runtime().monotonic_s()
         self._log.info("restoring signalled", kind=change.kind, height=outcome.height, code=outcome.receipt.code)

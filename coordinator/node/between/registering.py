@@ -17,6 +17,7 @@ from coordinator.escrow.ledger.handlers import has_signalled
 from coordinator.escrow.ledger.registration import Registration, registration_of
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.receipt import DONE
+from coordinator.ledger.machine.approvals import NEEDS_APPROVAL
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
@@ -29,6 +30,7 @@ from coordinator.node.setup.log import Log
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
+_APPROVAL_S = 30.0
 _ASK_AGAIN_S = 1.0
 _ANSWER_S = 5.0
 _FEW_REGIONS = 4
@@ -131,7 +133,7 @@ def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> boo
 
 
 async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
-    """Ask the hub to register a region. Return False if the hub refuses for any reason other than `name_taken`."""
+    """Ask the hub to register a region. Return False if the hub refuses for good."""
     try:
         receipt = (await own.submit("escrow_region", region.content)).receipt
     except (InvalidTransaction, ServiceError) as error:
@@ -139,6 +141,10 @@ async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
         return True
     if receipt.code in (DONE, "name_taken"):
         log.info("region signalled", region=region.region)
+        return True
+    if receipt.code == NEEDS_APPROVAL:
+        log.warning("region waits for approvers", region=region.region, reason=receipt.detail)
+        await asyncio.sleep(_APPROVAL_S)
         return True
     log.error("region refused", region=region.region, code=receipt.code, reason=receipt.detail)
     return False

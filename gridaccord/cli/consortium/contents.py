@@ -10,25 +10,21 @@ from google.protobuf.message import Message
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead.board import BoardChange
 from coordinator.day_ahead.books import Derates, Instructions, Release
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance, Remittance
 from coordinator.escrow.ledger import handlers as escrow
 from coordinator.escrow.ledger.chains import Fork
-from coordinator.interval.chain.region_records import Mandate, NamedResource
-from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
-from coordinator.interval.statements.connection_limits import LimitRules
-from coordinator.interval.statements.letters import Departure
+from coordinator.interval.chain.region_records import Mandate
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
-from coordinator.ledger.machine.approvals import Approvers, LostApprovers
+from coordinator.ledger.machine.approvals import Approvers
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
-from coordinator.treasury.surplus import Payout
 from gridaccord.cli.consortium.natural_units import read_content
+from gridaccord.ledgers.changes import TYPED_CHANGES
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.setting_errors import explain
@@ -61,27 +57,6 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     escrow.FORK: Fork,
     "escrow_suspense": escrow.Claim,
 }
-_CHANGES: Mapping[str, type[Message] | type[Record]] = {
-    "validators": pb.Validators,
-    "version": pb.Version,
-    "participants": pb.Participants,
-    "frozen": pb.Freeze,
-    "limit": pb.Limit,
-    "mint": pb.Issue,
-    "burn": pb.Issue,
-    "credit_limit": pb.CreditLimit,
-    "interval_rules": IntervalChange,
-    "sealing_rules": SealingChange,
-    "connection_limits": LimitRules,
-    "coupling_rules": CouplingChange,
-    "day_ahead_rules": BoardChange,
-    "region": escrow.RegionChange,
-    "thaw": escrow.Thaw,
-    "surplus": Payout,
-    "lost_approvers": LostApprovers,
-    "resource": NamedResource,
-    "departure": Departure,
-}
 
 
 def encode_content(kind: str, text: str, asset: str | None = None) -> bytes:
@@ -103,9 +78,9 @@ def encode_content(kind: str, text: str, asset: str | None = None) -> bytes:
 
 def encode_change(kind: str, text: str, asset: str | None = None) -> bytes:
     """Return the encoded content of the transaction that signals a change. Raises ConfigurationError."""
-    if kind not in _CHANGES:
-        raise ConfigurationError(f"there is no change of the kind {kind}; use one of {', '.join(_CHANGES)}")
-    return Change(kind, _encode(kind, _CHANGES[kind], text, asset)).encode()
+    if kind not in TYPED_CHANGES:
+        raise ConfigurationError(f"there is no change of the kind {kind}; use one of {', '.join(TYPED_CHANGES)}")
+    return Change(kind, _encode(kind, TYPED_CHANGES[kind], text, asset)).encode()
 
 
 def _encode(kind: str, form: type[Message] | type[Record], text: str, asset: str | None = None) -> bytes:

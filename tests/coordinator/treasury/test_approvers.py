@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
-from pathlib import Path
 from random import Random
 
 import pytest
@@ -13,8 +11,12 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.economy.contracts import END, End, id_of
 from coordinator.economy.remittances import ALLOW, REMIT, Allowance, Remittance
 from coordinator.economy.terms import Contracts
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.ledger.handlers import REPLAY, NewRegion, RegionChange, Replay
+from coordinator.escrow.protocol.types import Committed, Kind, Leg, SettlementId
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.resuming import RESUME, LostInterval, Resumption, resumed
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Resource
+from coordinator.interval.statements.changes import IntervalChange, MarketTerms, SealingChange
 from coordinator.interval.statements.letters import NewFeeder
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import Committee
@@ -34,13 +36,14 @@ from coordinator.ledger.machine.approvals import (
 )
 from coordinator.ledger.machine.genesis import start
 from coordinator.ledger.machine.handlers import CORE
-from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, pseudonym
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change, Machine, Module
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.modules import MODULES
 from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
+from coordinator.treasury.judgements import JUDGEMENTS, SIGNALS, TRANSACTIONS, Approval
 from coordinator.treasury.module import TREASURY
-from coordinator.treasury.orders import ALWAYS, COUNTED, COUNTED_CHANGES, EXEMPT, EXEMPT_CHANGES
+from coordinator.treasury.orders import COUNTED, COUNTED_CHANGES, UNATTENDED
 from coordinator.treasury.surplus import Payout
 from gridaccord.ledgers.orders import order_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -55,7 +58,10 @@ VOTER = "alice-validator"
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 CHANGES_OF_CONTROL = ("validators", "participants", "resource")
-GUIDE = Path(__file__).parents[3] / "docs/guides/approvers.md"
+
+
+def judged(kinds: dict[str, Approval], approval: Approval) -> set[str]:
+    return {kind for kind in kinds if kinds[kind] is approval}
 
 
 def send(chain: EscrowChain, kind: str, content: bytes, signer: str = "alice") -> str:
@@ -126,23 +132,17 @@ def chain() -> EscrowChain:
     return controlled(EscrowChain())
 
 
-def test_each_kind_is_judged_and_the_manual_says_how() -> None:
+def test_each_kind_is_judged_once_and_has_its_amount() -> None:
     machine = Machine(MODULES[:1], EscrowChain().scheme)
-    kinds = {*machine.kinds, *(kind for module in MODULES for kind in module.handlers)}
-    assert sorted([*EXEMPT, *COUNTED, *ALWAYS, SIGNAL]) == sorted(kinds), "judge each kind once, in treasury/orders.py"
+    kinds = {*machine.kinds, *(kind for module in MODULES for kind in module.handlers)} - {SIGNAL}
     changes = {kind for module in MODULES for kind in module.changes}
-    assert sorted([*EXEMPT_CHANGES, *COUNTED_CHANGES, *CHANGES_OF_CONTROL]) == sorted(changes), "and each change"
-    rows = re.findall(
-        r"^\| (above|always, if|always|never)[^|]*\|([^|]*)\|", GUIDE.read_text(encoding="utf-8"), re.MULTILINE
-    )
-    stated = {(verdict, kind) for verdict, cell in rows for kind in re.findall(r"`(\w+)`", cell)}
-    judged = {
-        "above": [*COUNTED, *COUNTED_CHANGES, "escrow_open"],
-        "always, if": CHANGES_OF_CONTROL,
-        "always": [*ALWAYS, *(kind for module in MODULES for kind in module.agreements)],
-        "never": [*EXEMPT - {"escrow_open"}, *EXEMPT_CHANGES],
-    }
-    assert not {(verdict, kind) for verdict, names in judged.items() for kind in names} - stated
+    remedy = "judge each kind once, in treasury/judgements.py"
+    assert sorted(kind for one in JUDGEMENTS for kind in one.transactions) == sorted(kinds), remedy
+    assert sorted(kind for one in JUDGEMENTS for kind in one.signals) == sorted(changes), remedy
+    assert judged(TRANSACTIONS, Approval.COUNTED) == {*COUNTED, "escrow_open"}
+    assert judged(SIGNALS, Approval.COUNTED) == {*COUNTED_CHANGES}
+    assert judged(TRANSACTIONS | SIGNALS, Approval.COUNTED_IF_ALONE) == {*UNATTENDED}
+    assert judged(SIGNALS, Approval.NEVER) == {"invoices", "file"}, "only what a node signals by itself can be exempt"
 
 
 def test_a_large_payment_needs_two_approvers_and_their_approval_counts_once(chain: EscrowChain) -> None:
@@ -368,9 +368,9 @@ def test_a_validator_shares_the_daily_amount_and_is_free_without_approvers() -> 
     assert [send(chain, kind, content, VOTER) for kind, content, _ in NEW_MONEY] == [""] * 3
 
 
-def test_a_sole_validator_cannot_hand_its_seat_or_an_account_to_another_key() -> None:
+def test_under_version_9_only_a_sole_validator_needs_approval_for_a_seat_or_a_key() -> None:
     for is_alone in (True, False):
-        chain = by_quorum(is_alone=is_alone)
+        chain = by_quorum(version=9, is_alone=is_alone)
         seats = voted("validators", pb.Validators(validators=["bob"]).SerializeToString())
         keys = voted("participants", pb.Participants(participants=[new_key(chain, "bob", "thief")]).SerializeToString())
         if is_alone:
@@ -382,11 +382,96 @@ def test_a_sole_validator_cannot_hand_its_seat_or_an_account_to_another_key() ->
         assert send(chain, *voted("frozen", frozen), VOTER) == ""
 
 
+@pytest.mark.parametrize("is_alone", [True, False])
+@pytest.mark.parametrize(
+    ("kind", "content", "text"),
+    [
+        ("validators", pb.Validators(validators=["bob"]).SerializeToString(), "gets the validators bob"),
+        ("frozen", pb.Freeze(participant="carol", frozen=True).SerializeToString(), "participant carol, frozen True"),
+        ("version", pb.Version(version=NEWEST_VERSION + 1).SerializeToString(), f"version {NEWEST_VERSION + 1}"),
+        ("credit_limit", credit(0), "credit_limit: owner cfo, asset EUR, limit 0.00"),
+        ("interval_rules", IntervalChange(operator="carol").encode(), "interval_rules: operator carol"),
+        ("sealing_rules", SealingChange(unopened_penalty=180_000 * EUR).encode(), "unopened_penalty 180,000.00"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_signal_of_rules_needs_approval(kind: str, content: bytes, text: str, is_alone: bool) -> None:
+    chain = with_validator(Region().chain, is_alone=is_alone) if "rules" in kind else by_quorum(is_alone=is_alone)
+    if kind == "sealing_rules":
+        sealing = Module("sealing", {}, changes={kind: lambda *_: None})
+        chain.machine = Machine((*chain.machine.modules, sealing), chain.scheme)
+    assert text in send_approved(chain, *voted(kind, content), VOTER)
+
+
+def test_a_new_name_needs_approval_but_a_pseudonym_does_not() -> None:
+    for version in (9, NEWEST_VERSION):
+        chain = by_quorum(version)
+        unnamed = new_key(chain, pseudonym(chain.key("house")), "house").SerializeToString()
+        assert send(chain, "register_participant", unnamed, VOTER) == ""
+        named = ("register_participant", new_key(chain, "clerk", "clerk").SerializeToString(), VOTER)
+        if version == 9:
+            assert send(chain, *named) == ""
+        else:
+            assert f"participant clerk with the key {chain.key('clerk').hex()}" in send_approved(chain, *named)
+
+
+def test_a_sole_validator_declares_only_its_own_approvers_lost_without_them() -> None:
+    chain = by_quorum()
+    assert send(chain, APPROVERS, listed(*PEOPLE), "bob") == ""
+    assert send(chain, APPROVERS, listed("cfo", "carol"), "bob") == NEEDS_APPROVAL
+    assert send(chain, *voted(LOST_APPROVERS, LostApprovers(newest_order(chain)).encode()), VOTER) == NEEDS_APPROVAL
+    assert send(chain, APPROVERS, listed("bob", "carol")) == NEEDS_APPROVAL
+    assert send(chain, *voted(LOST_APPROVERS, LostApprovers(newest_order(chain)).encode()), VOTER) == ""
+    assert send(chain, APPROVERS, listed("bob", "carol")) == NEEDS_APPROVAL
+    wait(chain, 7 * DAY_MS)
+    assert send(chain, APPROVERS, listed("bob", "carol")) == ""
+
+
+def replayed(amount_eur: int, height: int) -> tuple[str, bytes]:
+    legs = (Leg("A", b"carol", "EUR", amount_eur * EUR),)
+    lost = Committed(SettlementId(height, 0), bytes(32), Kind.PAYMENT, bytes(32), legs)
+    return voted(REPLAY, Replay(None, (lost,)).encode())
+
+
+def test_a_replay_counts_only_where_one_organization_is_the_quorum() -> None:
+    chain = by_quorum()
+    assert send(chain, *replayed(60, 1), VOTER) == ""
+    assert "dropped: 60.00 EUR for carol" in send_approved(chain, *replayed(60, 2), VOTER)
+    assert balance(chain.state.view, "carol", "EUR") == 120 * EUR
+    for free in (by_quorum(version=9), by_quorum(is_alone=False)):
+        assert send(free, *replayed(900, 1), VOTER) == ""
+    view = chain.state.view
+    view.put(Committee.key(CURRENT), Committee(tuple((name, chain.key(name)) for name in ("alice", VOTER))).encode())
+    chain.state = replace(chain.state, tree=view.tree)
+    assert send(chain, *replayed(900, 3), VOTER) == NEEDS_APPROVAL, "two seats of one organization are no dual control"
+
+
+def test_a_resumption_and_a_new_region_count_towards_the_daily_amount() -> None:
+    chain = with_validator(Region().chain)
+
+    def resumption(amount_eur: int) -> tuple[str, bytes]:
+        books = RegionIntervals.of(chain.state.view)
+        lost = LostInterval(hour(amount_eur), False, amount_eur * EUR, ())
+        return voted(RESUME, Resumption(resumed(books), books.shipments.counts, 0, 0, (lost,), None).encode())
+
+    assert [send(chain, *resumption(eur), VOTER) for eur in (0, 60)] == ["", ""]
+    assert "books 61.00 EUR for the intervals" in send_approved(chain, *resumption(61), VOTER)
+    hub = with_validator(Ledgers().hub)
+    region = NewRegion("D", bytes(32), 1000, (hub.key("bob"),), (("EUR", 900 * EUR),)).encode()
+    assert "which may owe 900.00 EUR" in send_approved(hub, "escrow_region", region, VOTER)
+    openers = RegionChange("D", (("EUR", 901 * EUR),), ("bob",)).encode()
+    assert "limits [[EUR; 901.00]], openers [bob]" in send_approved(hub, *voted("region", openers), VOTER)
+
+
 def test_collateral_limits_and_resources_need_the_approvers_of_the_validator() -> None:
     chain = with_validator(Region().chain)
     feeder = NewFeeder("village", "1", 1000, (chain.key("coop"),), 4000 * EUR)
-    assert "4,000.00 EUR more collateral" in send_approved(chain, *voted("feeder", feeder.encode()), VOTER)
-    assert send(chain, *voted("feeder", replace(feeder, collateral=4100 * EUR).encode()), VOTER) == ""
+    assert "collateral 4,000.00" in send_approved(chain, *voted("feeder", feeder.encode()), VOTER)
+    more = voted("feeder", replace(feeder, collateral=4100 * EUR).encode())
+    assert send(chain, *more, VOTER) == NEEDS_APPROVAL
+    old = with_validator(Region(version=9).chain)
+    assert "4,000.00 EUR more collateral" in send_approved(old, *voted("feeder", feeder.encode()), VOTER)
+    assert send(old, *more, VOTER) == ""
     taken = NamedResource("load", Resource("1", "alice", "load")).encode()
     assert "connects load for the owner alice" in send_approved(chain, *voted("resource", taken), VOTER)
     assert send(chain, *voted("surplus", Payout(900 * EUR).encode()), VOTER) == "bad_amount"
@@ -453,7 +538,7 @@ def test_no_content_stops_the_chain_or_the_text_of_its_order() -> None:
     records |= {APPROVERS: Approvers, ACCEPT: Accepted, PROPOSE: Agreement}
     codes = set()
     for _ in range(1_500):
-        kind = maker.random.choice((*COUNTED, *ALWAYS))
+        kind = maker.random.choice((*COUNTED, *sorted(judged(TRANSACTIONS, Approval.ALWAYS))))
         try:
             content = maker.message(MESSAGES[kind]) if kind in MESSAGES else maker.record(records[kind]).encode()
         except DecodeError:
@@ -472,9 +557,10 @@ def test_no_signal_stops_the_chain_or_the_text_of_its_order(has_market: bool) ->
     chain = with_validator(Region().chain if has_market else Ledgers().hub)
     maker = Maker(Random(0), (bytes(32), chain.key("bob")))
     records = {"surplus": Payout, "feeder": NewFeeder, "region": RegionChange, "resource": NamedResource}
+    records |= {REPLAY: Replay, RESUME: Resumption, "interval_rules": IntervalChange, "terms": MarketTerms}
     codes = set()
-    for _ in range(500):
-        kind = maker.random.choice((*COUNTED_CHANGES, *CHANGES_OF_CONTROL))
+    for _ in range(700):
+        kind = maker.random.choice((*COUNTED_CHANGES, *CHANGES_OF_CONTROL, *records))
         try:
             content = maker.message(CHANGES[kind]) if kind in CHANGES else maker.record(records[kind]).encode()
         except DecodeError:

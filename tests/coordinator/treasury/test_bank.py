@@ -200,6 +200,25 @@ def test_a_validator_confirms_right_after_a_rotation_and_counts_once(version: in
     assert balance(chain.state.view, "bob", "EUR") == booked
 
 
+def test_the_hub_follows_the_payees_own_rotations_but_no_key_from_its_quorum(net: Net) -> None:
+    hub = net.hub
+    region = NewRegion("D", bytes(32), 1000, (hub.key("bob"),), (("EUR", 10),)).encode()
+    for validator in ("v0", "v1", "v2"):
+        assert hub.block(("escrow_region", region), signer=validator) == [""]
+    for key, code in (("second", ""), ("third", ""), ("imposed", "not_payee")):
+        new = hub.signer(key)
+        proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, "bob"))
+        if code:
+            imposed = pb.NewParticipant(participant="bob", public_key=new.public_key, possession=proof)
+            assert signal(hub, "participants", pb.Participants(participants=[imposed]).SerializeToString()) == ""
+        else:
+            rotation = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
+            assert hub.block(("rotate_key", rotation), signer="bob") == [""]
+        hub.signers["bob"] = new
+        assert confirm(hub, BankPayment("A", "D", key, "EUR", 2), "bob") == code
+    assert positions(net) == [4, 0, 0]
+
+
 @pytest.mark.heavy
 def test_the_statements_of_a_tree_clear_every_level(tmp_path: Path) -> None:
     tree = TreeNet(ring(), TREE)
