@@ -120,6 +120,10 @@ class StoreCorrupt(StoreError):
     """Stored bytes are damaged."""
 
 
+class LedgerLost(StoreError):
+    """Another program has deleted, replaced or damaged the ledger of a running node."""
+
+
 class StoreFull(StoreError):
     """The disk is full, or the file has reached its size limit. None of the new data was stored."""
 

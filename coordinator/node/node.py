@@ -48,6 +48,7 @@ from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.feeder_alerts import feeder_alerts, parent_alerts
 from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.health import Health
+from coordinator.node.api.ledger_alerts import WatchedLedgers
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
     MutePeers,
@@ -319,6 +320,7 @@ class Node:
         self._causes = Causes(settings.organization)
         self._fallbacks: list[ExchangeFallbacks] = []
         self._chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        self._ledgers = WatchedLedgers(self._chains)
         for hub in (one for one in self._chains if one.genesis.has_module(INTERVAL_HUB.name)):
             self._fallbacks.append(ExchangeFallbacks(partial(read_terms, home.chain_folder(hub.genesis.name))))
             hub.followers.append(self._fallbacks[-1].follow)
@@ -455,6 +457,8 @@ class Node:
             await asyncio.wrap_future(reader.submit(reader.open))
         for chain in self._followed.values():
             await chain.open()
+        if self._seats is not None:
+            await self._ledgers.open()
         check_retention(self._settings.retain_days, self.own_copies)
         self._catch_up = CatchUp(
             self.own_copies, self._settings.retain_days, self._is_restoring, self._trust, self._log
@@ -522,7 +526,7 @@ class Node:
             services.append(return_free_memory())
         services.append(report_forks(self._watched(), self._peers, self._trust, self._log))
         if self._seats is not None:
-            services.append(self._own_mirror.watch())
+            services += (self._own_mirror.watch(), self._ledgers.run())
             # The seats of a mirror are those of its node, which notes their changes.
             mirror = self._mirror
             services.append(mirror.run() if mirror else self._seats.run(self._hosts.values(), self._followed.values()))
@@ -655,6 +659,7 @@ class Node:
         now = runtime().utc_now()
         current = [
             *self._own_health.disk_alerts(),
+            *self._ledgers.alerts(),
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
             *self._member_alerts(now),
@@ -741,6 +746,8 @@ class Node:
         chains: dict[bytes, ChainHost | FollowedChain] = {**self._hosts, **self._followed}
         await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)
         for chain_id, reader in self._interregional.readers.items():
+            if chains[chain_id] in self._ledgers.lost:
+                continue
             found = pb.ChainStatus()
             await reader.fill_status(found, chains[chain_id].durable_state.header.state_root)
             metrics.set_settlements(chains[chain_id].genesis.name, found)

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import BinaryIO
 
 from coordinator.ledger.errors import StoreError, StoreFull
-from coordinator.ledger.storage.database import REMEDY, copy_database, database_bytes, open_database
+from coordinator.ledger.storage.database import copy_database, database_bytes
 from coordinator.ledger.storage.files import create_private, folder_for_copy, replace_file
 from coordinator.ledger.storage.page_hashes import PAGE_HASHES
-from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit_file import AuditedFile
-from coordinator.ledger.verification.audit_report import Failure
 from coordinator.node.api.gateway_alerts import ALERTS_FILE
+from coordinator.node.chain.ledger_watch import LOST_MARK, checked_header
 from coordinator.node.setup.home import LAST_BACKUP, Home
 from gridaccord.backup.folder import (
     FORMAT,
@@ -41,6 +39,7 @@ from gridaccord_base.json_text import json_text
 _LEFT_OUT = (
     f"{JOURNAL}*",
     f"{GUARD}*",
+    f"{LOST_MARK}*",
     *INDICES,
     "batches.sqlite",
     f"{PAGE_HASHES}*",
@@ -56,11 +55,23 @@ def save(
 ) -> Manifest:
     """Write a backup to a new folder. `on_database` reports progress. Raises GridAccordError or OSError."""
     node = Home(home).settings.name
+    _check_no_ledger_is_lost(home)
     manifest = save_files(home, list(files_below(home)), home, node, backup, on_database, recipients)
     # A read-only or full disk must not fail a complete backup. The metric then shows an older one, which is safe.
     with suppress(OSError):
         replace_file(home / LAST_BACKUP, f"{manifest.created}\n".encode())
     return manifest
+
+
+def _check_no_ledger_is_lost(home: Path) -> None:
+    """Raise BackupError if a backup would lack a chain's blocks. It might otherwise replace the last good one."""
+    remedy = "keep your earlier backups, and see `gridaccord status`"
+    for mark in home.glob(f"chains/*/{LOST_MARK}"):
+        raise BackupError(f"{mark.read_text()} while the node ran; {remedy}")
+    # A node creates the sign guard together with the ledger. A node that has never run has neither.
+    for ledger in (guard.with_name(LEDGER) for guard in home.glob(f"chains/*/{GUARD}")):
+        if not ledger.exists():
+            raise BackupError(f"{ledger}: is missing, so the backup would lack this chain; {remedy}")
 
 
 def save_files(
@@ -138,12 +149,6 @@ def files_below(folder: Path) -> Iterator[Path]:
 def _checked_height(source: Path, copy: Path) -> int:
     """Return the height of a copied ledger, if its state, blocks and receipts match their hashes."""
     try:
-        with Store.open(copy, read_only=True) as store, closing(open_database(copy, read_only=True)) as connection:
-            file = AuditedFile(copy, connection, lambda report: None)
-            for height in range(store.first_height, store.state.header.height + 1):
-                file.receipts(file.block(height).header)
-            return store.state.header.height
-    except Failure as failure:
-        raise BackupError(f"{source}: {failure.finding}; {REMEDY}") from None
+        return checked_header(copy).height
     except StoreError as error:
         raise BackupError(f"{source}: {str(error).removeprefix(f'{copy}: ')}") from None

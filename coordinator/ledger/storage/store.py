@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -70,6 +70,8 @@ class Store(ClosableFile):
         self.readings = StoredReadings(connection)
         self._connection = connection
         self._pages = StatePages(path.parent, ())
+        self.own_write: Callable[[], AbstractContextManager[None]] = nullcontext
+        """Surrounds each change of the file. A node thus tells its own changes from those of other programs."""
 
     @classmethod
     def create(cls, path: Path, genesis: Genesis, machine: Machine, *, dated: Collection[bytes] = ()) -> Store:
@@ -118,7 +120,7 @@ class Store(ClosableFile):
 
     @contextmanager
     def _writing(self) -> Iterator[None]:
-        with translate_errors(self.path), transaction(self._connection):
+        with self.own_write(), translate_errors(self.path), transaction(self._connection):
             yield
 
     def commit(self, finalized: Sequence[Finalized]) -> None:

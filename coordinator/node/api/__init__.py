@@ -12,6 +12,7 @@ share_alerts     uplift, reserve and deviations that stay with the wrong party
 feeder_alerts    a lost parent, missing or refused curves, and refused instructions
 stuck_alerts     registers that stand still while the grid lacks their energy
 clock_alerts     a clock that contradicts the peers or the ledgers
+ledger_alerts    halts a chain whose ledger file is lost
 batch_intake     receives meter readings from gateways
 queries          answers queries about a chain
 recent_results   the results of the latest blocks, for followers

@@ -272,7 +272,9 @@ def _of_chain(host: ChainHost, now: datetime.datetime, departed: Collection[str]
     if missing := host.effects.missing:
         remedy = "upgrade a validator that has this block; if none has it, first let that release run for a minute"
         yield Kind.VERSION, f"waits, because {missing}: {remedy}"
-    if host.fault:
+    if host.loss:
+        yield Kind.HALTED, host.loss.removeprefix(f"chain {host.genesis.name} ")
+    elif host.fault:
         remedy = "keep a copy of its ledger, and agree with the other validators on the history that counts"
         yield Kind.HALTED, f"has halted on this node ({host.fault}): {remedy}"
     state = host.durable_state

@@ -104,6 +104,8 @@ class LedgerService:
         if host is None:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"chain {chain_id.hex()} is not on this node")
         assert host is not None
+        if host.loss:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, host.loss)
         return host
 
     async def _private(self, chain_id: bytes, context: Any, owner: str = "") -> None:
@@ -202,8 +204,10 @@ class LedgerService:
             chain = self._hosts.get(status.chain_id) or self._followed[status.chain_id]
             status.advice, status.awaits_seat, status.seat_height = self._advise(chain)
             status.catching_up |= is_too_old(chain.durable_state.view)
-            # The details come from the disk. If that hangs, the caller must still get the alert.
-            if all(details.kind != Kind.HUNG for _, details in alerts):
+            # The details come from the disk. If that hangs or is damaged, the caller must still get the alert.
+            has_halted = any((details.kind, details.subject) == (Kind.HALTED, status.name) for _, details in alerts)
+            is_lost = chain.loss if isinstance(chain, ChainHost) else has_halted
+            if not is_lost and all(details.kind != Kind.HUNG for _, details in alerts):
                 await self._add_details(status, context)
         mirror = self._mirror()
         return pb.StatusReply(

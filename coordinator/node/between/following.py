@@ -25,6 +25,7 @@ from coordinator.consensus.certificate import Certificate, decode_certificate
 from coordinator.consensus.errors import DecodeError, InvalidCertificate, SafetyViolation
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
+from coordinator.ledger.errors import LedgerLost
 from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block, decode_payload
 from coordinator.ledger.formats.meter_batch import BATCH_MAX
 from coordinator.ledger.formats.receipt import Receipt
@@ -259,7 +260,7 @@ class FollowedChain:
             await self._run()
         except BaseExceptionGroup as group:
             error = first_error(group)
-            if not isinstance(error, SafetyViolation):
+            if not isinstance(error, SafetyViolation | LedgerLost):
                 raise error from group
             self.fault = str(error)
             self._log.error("not followed any more", reason=self.fault)

@@ -18,6 +18,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import empty_log
 from coordinator.ledger.storage.files import remove_abandoned_copies
 from coordinator.ledger.storage.snapshot import drop_blocks, first_height_from
+from coordinator.ledger.storage.store import Store
 from coordinator.node.between.followed_ledger import FollowedLedger
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost, readings_kept_s
@@ -118,7 +119,7 @@ async def retain(chain: Chain, chains: Sequence[Chain], days: int, is_restoring:
         # Neither a wrong clock nor a longer window for corrections may cost blocks.
         from_ms = limit_ms(max(days, lowest_days(chain)), min(now_s, chain.durable_state.header.time_ms / 1000))
         # A restored region reads its lost settlements from the hub's old blocks.
-        if from_ms <= done_ms or now_s < retry_s or is_restoring():
+        if from_ms <= done_ms or now_s < retry_s or is_restoring() or chain.fault:
             continue
         # A node that has just started, or has missed a day, is late already.
         if from_ms - done_ms == 1000 * _DAY_S and now_s % _DAY_S < turn_s(chain):
@@ -130,7 +131,7 @@ async def retain(chain: Chain, chains: Sequence[Chain], days: int, is_restoring:
             log.warning("old blocks kept", reason="an open interval or settlement, or an absent region, needs them")
             retry_s = now_s + _RETRY_S
         for file in filter(Path.exists, (ledger.store.path, ledger.store.path.with_name("batches.sqlite"))):
-            while not await asyncio.wrap_future(ledger.submit(empty_log, file)):
+            while not await asyncio.wrap_future(ledger.submit(_empty_log, ledger.store, file)):
                 await asyncio.sleep(_LOOK_S)
                 if now_s + _RETRY_S < runtime().time_s():
                     now_s = runtime().time_s()
@@ -143,13 +144,20 @@ def _forget(ledger: Writer | FollowedLedger, from_ms: int, needed_height: int | 
     store.prune_readings(readings_kept_s(store.genesis, store.state.view))
     wanted_height = first_height_from(store, from_ms)
     kept_height = wanted_height if needed_height is None else max(store.first_height, min(needed_height, wanted_height))
-    if drop_blocks(store, kept_height):
+    with store.own_write():
+        has_dropped = drop_blocks(store, kept_height)
+    if has_dropped:
         log.info("blocks dropped", first_height=store.first_height)
         _remove_copies(store.path.parent, log)
     if isinstance(ledger, Writer):
         ledger.index.drop_before(store.first_height)
         ledger.journal.demand_rewrite()
     return kept_height == wanted_height
+
+
+def _empty_log(store: Store, file: Path) -> bool:
+    with store.own_write():
+        return empty_log(file)
 
 
 def _remove_copies(chain_folder: Path, log: Log) -> None:

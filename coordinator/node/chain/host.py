@@ -58,7 +58,7 @@ from coordinator.economy.contracts import has_payments_due
 from coordinator.escrow.ledger.registration import member_section, region_section
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
-from coordinator.ledger.errors import InvalidTransaction
+from coordinator.ledger.errors import InvalidTransaction, LedgerLost
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
@@ -189,6 +189,8 @@ class ChainHost:
         self.is_region = region_section(genesis) is not None
         self.fault = ""
         """The reason why this node has halted the chain, or an empty string."""
+        self.loss = ""
+        """If the chain has halted because this node has lost data, a line with the remedy. It confirms nothing."""
         self._attendance = Attendance(self._config)
         self.idleness: Idleness
         self._woke_at = self.final_at
@@ -288,6 +290,19 @@ class ChainHost:
         self._application.close()
         await asyncio.to_thread(self.batches.close)
         await asyncio.to_thread(self.writer.close)
+
+    def halt(self, problem: str, remedy: str) -> None:
+        """Make no more blocks or votes, because this node has lost data of the chain. Its other chains go on."""
+        if not self.loss:
+            self.fault = problem
+            self.loss = f"chain {self.genesis.name} has halted, because {problem}: {remedy}"
+            self._log.error("halted", reason=self.loss)
+
+    def lose_ledger(self, error: LedgerLost) -> None:
+        remedy = "move ledger.sqlite* away, and start it; it fetches all blocks again"
+        if self.is_sole_validator:
+            remedy = "and promote its mirror; without one, run `gridaccord restore --chain` and `gridaccord recover`"
+        self.halt(str(error), f"stop the node, {remedy}")
 
     @property
     def is_healthy(self) -> bool:
@@ -553,9 +568,10 @@ class ChainHost:
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None and not self._failed.done():
-            error = task.exception()
-            assert error is not None
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, LedgerLost):
+            self.lose_ledger(error)
+        elif error is not None and not self._failed.done():
             self._failed.set_exception(error)
             self._wake.set()
 

@@ -114,10 +114,12 @@ def status(
             await _ready(client, opened)
         while True:
             reply = await client.call("GetStatus", pb.StatusRequest())
-            scores = scores_of(opened, opened.settings.organization)
-            feeders = bidding_of(opened)
+            # A halted chain may have a damaged ledger, whose error must not hide the alert.
+            has_halted = any(details.kind == "halted" for details in reply.alert_details)
+            scores = {} if has_halted else scores_of(opened, opened.settings.organization)
+            feeders = [] if has_halted else bidding_of(opened)
             document = {**status_document(reply), "scores": scores, **({"feeders": feeders} if feeders else {})}
-            orders = waiting_orders(opened)
+            orders = [] if has_halted else waiting_orders(opened)
             document |= {"orders": orders} if orders else {}
             queue = (f"  order {one['id'][:12]} on {one['chain']}: {one['text']}; {one['state']}" for one in orders)
             text = "\n".join((_shown(reply, scores), *bidding_lines(feeders), *queue))
@@ -161,7 +163,7 @@ def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
                 f"{chain.name}: this node's seat begins with block {chain.seat_height:,}; `status` estimates the time"
             )
         if not chain.healthy:
-            return f"{chain.name}: no new blocks; {chain.advice}".removesuffix("; ")
+            return f"{chain.name}: no new blocks; {chain.advice or chain.fault}".removesuffix("; ")
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
         if chain.catching_up:
