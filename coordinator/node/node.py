@@ -41,6 +41,7 @@ from coordinator.node.api.alerts import (
     meter_alerts,
     money_alerts,
 )
+from coordinator.node.api.backup_alerts import backup_alerts
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.causes import Causes
 from coordinator.node.api.clock_alerts import with_clock_alert
@@ -667,6 +668,7 @@ class Node:
             *difference_alerts(self._interregional.differences),
             *gateway_alerts(self._home.path, now, runtime().monotonic_s() - self._serving_since_s),
             *(self._mirror or self._own_mirror).alerts(),
+            *(backup_alerts(self._home.path, self._hosts.values(), now) if self._seats else ()),
             *self._meter_alerts(now),
             *self._region_alerts(now),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),

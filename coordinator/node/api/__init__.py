@@ -11,6 +11,7 @@ exchange_alerts  disagreeing tie-line meters, and rent that becomes an adjustmen
 share_alerts     uplift, reserve and deviations that stay with the wrong party
 feeder_alerts    a lost parent, missing or refused curves, and refused instructions
 stuck_alerts     registers that stand still while the grid lacks their energy
+backup_alerts    a chain whose only copy is on this disk
 clock_alerts     a clock that contradicts the peers or the ledgers
 ledger_alerts    halts a chain whose ledger file is lost
 batch_intake     receives meter readings from gateways

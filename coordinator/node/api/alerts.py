@@ -99,6 +99,7 @@ class Kind(enum.StrEnum):
     PARENT = "parent"
     FEEDER = "feeder"
     MIRROR = "mirror"
+    BACKUP = "backup"
     HUNG = "hung"
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 
 from cryptography import x509
 
+from coordinator.node.api.backup_alerts import last_backup_s
 from coordinator.node.network.access import Trust
-from coordinator.node.setup.home import LAST_BACKUP, NODE, Home
+from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import issuer_of
 from coordinator.node.setup.metrics import NodeMetrics
 from gridaccord_base.release import VERSION
@@ -24,7 +24,7 @@ def show_upkeep(metrics: NodeMetrics, home: Home, trust: Trust) -> None:
         return x509.load_pem_x509_certificate(trust.credentials.certificate)
 
     def read_files() -> None:
-        metrics.last_backup.set(_last_backup_s(home.path / LAST_BACKUP))
+        metrics.last_backup.set(last_backup_s(home.path))
         for holder in ("gateway", "auditor"):
             ends.labels(holder).set(_end_in_file_s(home.path / "tls" / f"{holder}.pem"))
         for chain in (*home.settings.chains, *home.settings.follows):
@@ -35,13 +35,6 @@ def show_upkeep(metrics: NodeMetrics, home: Home, trust: Trust) -> None:
     ends.labels(NODE).set_function(lambda: _end_s(own()))
     ends.labels("authority").set_function(lambda: _end_s(issuer_of(own(), trust.credentials.authority)))
     metrics.file_readers.append(read_files)
-
-
-def _last_backup_s(file: Path) -> float:
-    try:
-        return datetime.fromisoformat(file.read_text(encoding="utf-8").strip()).timestamp()
-    except (OSError, ValueError):
-        return 0.0
 
 
 def _end_s(certificate: x509.Certificate) -> float:

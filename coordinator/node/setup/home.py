@@ -10,18 +10,19 @@ tls/gateway.key, .pem           for programs that submit transactions or reading
 tls/auditor.key, .pem           for programs that only read
 tls/successor.key, .pem         in a mirror: the node's certificate after the promotion
 tls/authority.pem, tls/revoked.pem
+gateway-key/                    the keys of `gridaccord gateway`, which cannot pay
 chains/<name>/genesis.json, ledger.sqlite, consensus.journal, sign.guard, batches.sqlite, index.sqlite,
                                 escrow.sqlite
 gateway/<name>/                 the keys of meters, and the data of `gridaccord gateway`
 mirror.json                     the address of the node's mirror: `mirror_files.MirrorNote`
 replaced/<key>                  the notice that a peer's mirror has replaced the machine with this key
-last-backup.txt                 the time of the last complete backup, for the metrics
+last-backup.txt                 the time of the last complete backup, for the alert `backup` and the metrics
 """
 
 from __future__ import annotations
 
 from collections.abc import Container
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Annotated, Any, Self
 
@@ -67,6 +68,13 @@ def checked_chain_name(name: str) -> str:
 
 
 ChainName = Annotated[str, AfterValidator(checked_chain_name)]
+
+
+def make_private(home: Path) -> None:
+    """Close a node's folder to other users, because not all its files protect themselves."""
+    # Some file systems have no modes, and a mounted folder may belong to root. `status` tells of an open folder.
+    with suppress(OSError):
+        home.chmod(0o700)
 
 
 def without_unused(*later_keys: str) -> Any:

@@ -44,9 +44,9 @@ from coordinator.node.setup.certificates import (
     renew_own,
     write_private,
 )
-from coordinator.node.setup.credential_files import is_shared
+from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_shared
 from coordinator.node.setup.errors import PeerRefused
-from coordinator.node.setup.home import Home, Key, PeerSettings, is_address, without_unused
+from coordinator.node.setup.home import Home, Key, PeerSettings, is_address, make_private, without_unused
 from coordinator.node.setup.identity import (
     Authority,
     certificate_pem,
@@ -154,13 +154,24 @@ class Member(Organization):
 
 
 def create_member(
-    home: Path, organization: Organization, *, has_authority: bool = True, token: Token | None = None
+    home: Path,
+    organization: Organization,
+    *,
+    has_authority: bool = True,
+    has_gateway_key: bool = True,
+    token: Token | None = None,
 ) -> Member:
     """Create an organization's keys in its folder, and `member.yaml`. Raises KeyFileError if there are keys already."""
     (home / "keys").mkdir(parents=True, mode=0o700, exist_ok=True)
     (home / "tls").mkdir(mode=0o700, exist_ok=True)
     signers = {key: create_key(home / "keys" / f"{key}.key", token) for key in ("validator", "participant")}
+    make_private(home)
+    if has_gateway_key:
+        (home / GATEWAY_KEY.parent).mkdir(mode=0o700, exist_ok=True)
+        create_key(home / GATEWAY_SECRET)
     member = _new_member(home, organization, signers, ".key")
+    if has_gateway_key:
+        write_private(home / GATEWAY_KEY, (home / "tls" / GATEWAY_KEY.name).read_bytes())
     write_settings(home / MEMBER, member)
     return with_authority(home, member, runtime().utc_now()) if has_authority else member
 

@@ -4,6 +4,7 @@ codes          the codes of diagnostics
 natural_units  reads times, MW and amounts in the contents of transactions
 contents       encodes the contents that users give to `submit` and `signal`
 feeder_status  the lines of `status` about bidding feeders
+safeguards     the lines of `status` about what a folder lacks
 remote         finds the nodes of a region whose ledger is elsewhere
 old_keys       reads the `--key` files of earlier releases
 sending        signs and sends a command's transaction, so that it takes effect once

@@ -80,7 +80,7 @@ def revoke(
 def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -> None:
     """Renew the certificate authority's own certificate. Every node then needs the new `authority.pem`."""
     path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
-    echo(f"{path}: valid for {days} days; {_way_to_nodes(folder)}")
+    echo(f"{path}: valid for {days} days; send it to every other member, who runs `gridaccord tls install HOME FILE`")
 
 
 def _way_to_nodes(folder: Path) -> str:

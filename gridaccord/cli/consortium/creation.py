@@ -58,7 +58,9 @@ def init(consortium: ConsortiumFile, output: Output, strict: Strict = False, acc
         stop_if_refused(strictness, diagnostics)
 
     now = datetime.datetime.now(datetime.UTC)
-    created = create_consortium(settings, output, now, consortium.parent, warn=diagnostics.append, approve=approve)
+    created = create_consortium(
+        settings, output, now, consortium.parent, warn=diagnostics.append, approve=approve, has_gateway_keys=True
+    )
     for organization in created.organizations:
         echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
     for chain in created.chains:

@@ -18,7 +18,7 @@ from coordinator.format2.successor import Successor, successor_of
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.certificates import AUTHORITY, HOLDERS, record_issued
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, make_private
 from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
@@ -127,6 +127,7 @@ def _add_later_files(folder: Path) -> None:
     homes = [Home(file.parent) for file in folder.rglob("node.yaml")]
     addresses = {peer.name: peer.address for home in homes for peer in home.settings.peers}
     for home in homes:
+        make_private(home.path)
         if home.validator_key.is_file():
             describe_member(home, addresses.get(home.settings.name, home.settings.listen))
             if (folder / AUTHORITY).is_dir():

@@ -30,6 +30,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Level, Log, log_all
 from coordinator.node.setup.mirror_files import check_not_replaced
 from gridaccord.cli.consortium.feeder_status import bidding_lines, bidding_of
+from gridaccord.cli.consortium.safeguards import missing_safeguards
 from gridaccord.cli.consortium.sending import submit_once
 from gridaccord.ledgers.orders import waiting_orders
 from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, open_view, read_ledger, scores_of
@@ -122,7 +123,10 @@ def status(
             orders = [] if has_halted else waiting_orders(opened)
             document |= {"orders": orders} if orders else {}
             queue = (f"  order {one['id'][:12]} on {one['chain']}: {one['text']}; {one['state']}" for one in orders)
-            text = "\n".join((_shown(reply, scores), *bidding_lines(feeders), *queue))
+            missing = {} if address else missing_safeguards(opened, reply)
+            document |= {"unsafe": missing} if missing else {}
+            remarks = (f"  unsafe: {remark}" for remark in missing.values())
+            text = "\n".join((_shown(reply, scores), *bidding_lines(feeders), *queue, *remarks))
             echo(json_text(document, indent=None if watch else 2) if as_json else text)
             if not watch:
                 return

@@ -160,7 +160,6 @@ def found_market(hosts, hub_seats):
     Path("terms.yaml").write_text(json.dumps(terms))
     for port, name in enumerate(members, 7100):
         succeed("member", "keys", name, "--address", hosts.address(NODE if name == "beta" else OTHERS, port))
-    Path("beta/gateway-key").mkdir()
     for name in members:
         succeed("prepare", name, "terms.yaml", *MEMBERS[name])
     for name in members:

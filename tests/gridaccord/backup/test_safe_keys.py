@@ -76,8 +76,6 @@ class Union(ExitStack):
         for port, name in enumerate(MEMBERS, FIRST_PORT):
             options = ["--metrics", f"127.0.0.1:{port + 10}", *(["--pkcs11", uris[name]] if name in uris else [])]
             do("member", "keys", name, "--address", f"127.0.0.1:{port}", *options)
-        for name in REGIONS:
-            Path(name, "gateway-key").mkdir()
         for name in MEMBERS:
             do("prepare", name, "terms.yaml", *([f"{REGIONS[name]}.yaml"] if name in REGIONS else []))
         for name in MEMBERS:

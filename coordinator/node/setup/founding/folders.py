@@ -18,7 +18,7 @@ from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, read_outlines
-from coordinator.node.setup.home import Home, NodeSettings
+from coordinator.node.setup.home import Home, NodeSettings, make_private
 from coordinator.node.setup.interval_genesis import write_files
 from coordinator.node.setup.members import Member, certify_self, write_settings
 from gridaccord_base.errors import ConfigurationError
@@ -66,6 +66,7 @@ def complete_home(home: Path, documents: Documents, organization: str, now: date
     """
     if documents.charter.running is not None:
         raise ConfigurationError("these parts give new terms to a consortium that runs; use `gridaccord amend`")
+    make_private(home)
     files = documents.files(organization)
     wanted = {name: data for name, data in files.items() if name.endswith(f"/{GENESIS}")}
     present = {path.relative_to(home).as_posix(): path.read_bytes() for path in home.glob(f"chains/*/{GENESIS}")}

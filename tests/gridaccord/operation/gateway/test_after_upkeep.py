@@ -1,6 +1,7 @@
 """A gateway goes on after its node has dropped old blocks, and `--check` finds a key that is still missing."""
 
 import asyncio
+import shutil
 import time
 
 import pytest
@@ -56,6 +57,8 @@ def test_the_check_fails_while_the_folder_for_the_key_is_empty(tmp_path):
     TwoTowns(tmp_path, DAY_S)
     time.sleep(1)
     check = ("gateway", tmp_path / "beta/gateway-city.yaml", "--check")
+    shutil.rmtree(tmp_path / "beta/gateway-key")  # The folder is now like one of an earlier release.
+    assert "unsafe: a gateway would hold the key that pays" in gridaccord("status", tmp_path / "beta").out
     (tmp_path / "beta/gateway-key").mkdir()
     refused = gridaccord(*check)
     assert (refused.code, "gateway-key: has no key yet" in refused.err) == (1, True)

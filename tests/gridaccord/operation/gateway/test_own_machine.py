@@ -47,8 +47,6 @@ def city(tmp_path, monkeypatch):
         time.sleep(2)
         city.end("city", SIGTERM)
         shutil.move("beta/gateway", "state")
-        Path("beta/gateway-key").mkdir()
-        succeed("tls", "renew", "beta")
         give_own_folder(Path("field"), [])
         shutil.move("state", "field/gateway")
         Path("field/gateway/city/region.copy").unlink()

@@ -1,0 +1,35 @@
+"""Finds the safeguards that a node's folder lacks, for `gridaccord status`.
+
+New folders have them by default. Older folders keep working without them, so these are remarks and not alerts.
+"""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Iterator
+
+from coordinator.interval.chain.region import NAME as REGION_MODULE
+from coordinator.node.setup.credential_files import GATEWAY_KEY
+from coordinator.node.setup.home import Home
+from protos.gridaccord.v1 import service_pb2 as pb
+
+
+def missing_safeguards(home: Home, status: pb.StatusReply) -> dict[str, str]:
+    """Return the problem and the remedy of each missing safeguard, by its name."""
+    return dict(_missing(home, status))
+
+
+def _missing(home: Home, status: pb.StatusReply) -> Iterator[tuple[str, str]]:
+    folder = home.path.stat()
+    # Root may share a folder with a group. That is how Kubernetes gives a volume to an unprivileged process.
+    if folder.st_mode & (0o007 if folder.st_uid == 0 else 0o077):
+        problem = f"mode {stat.S_IMODE(folder.st_mode):04o} opens the folder to other users"
+        yield "private_folder", f"{problem}: run `chmod 700 {home.path}`"
+    has_market = any(home.genesis(chain.name).has_module(REGION_MODULE) for chain in home.settings.chains)
+    if has_market and not (home.path / GATEWAY_KEY).exists():
+        remedy = f"create the folder {home.path / GATEWAY_KEY.parent}, and renew the certificates"
+        yield "gateway_key", f"a gateway would hold the key that pays: {remedy}"
+    alone = [chain.name for chain in status.chains if len(chain.seats) == 1 and chain.may_vote]
+    if alone and not status.mirror:
+        problem = f"only this machine has the latest blocks of {', '.join(alone)}"
+        yield "mirror", f"{problem}: make a mirror with `gridaccord restore --mirror`"
