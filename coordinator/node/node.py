@@ -77,6 +77,7 @@ from coordinator.node.api.upkeep_metrics import show_upkeep
 from coordinator.node.between.catching_up import CatchUp, is_old
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
+from coordinator.node.between.former_members import FormerMembers
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.lifting import fetch_refusals, lift
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
@@ -89,6 +90,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import keepalive_options
+from coordinator.node.network.revocations import REVOCATION_CHANNEL, Revocations
 from coordinator.node.network.sockets import Options, sockets
 from coordinator.node.network.traffic import Traffic
 from coordinator.node.network.transport import Transport
@@ -257,6 +259,7 @@ class Node:
         peers = () if settings.mirror_of else settings.peers
         self._transport = Transport(ring.first_key, peers, self._trust, self._gate, self._log)
         self._clock_check = ClockCheck(self._transport, self._wake_sole_validators)
+        self._revocations = Revocations(home.path, self._trust, self._transport)
         self._followed = self._followed_chains(home)
         self._hosts: dict[bytes, ChainHost] = {}
         self._readers: dict[bytes, Queries] = {}
@@ -326,6 +329,7 @@ class Node:
             self._fallbacks.append(ExchangeFallbacks(partial(read_terms, home.chain_folder(hub.genesis.name))))
             hub.followers.append(self._fallbacks[-1].follow)
             hub.followers.append(self._causes.follow)
+        self._former_members = FormerMembers(self._chains)
         self._interregional = Interregional(
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme
         )
@@ -460,6 +464,7 @@ class Node:
             await chain.open()
         if self._seats is not None:
             await self._ledgers.open()
+        self._trust.former_members = self._former_members.shut_out(self._home)
         check_retention(self._settings.retain_days, self.own_copies)
         self._catch_up = CatchUp(
             self.own_copies, self._settings.retain_days, self._is_restoring, self._trust, self._log
@@ -509,7 +514,11 @@ class Node:
             channel: UnderRecentKeys(mailbox, self._transport.keys_of)
             for channel, mailbox in self._interregional.mailboxes.items()
         }
-        self._transport.start({**self._hosts, **mailboxes, CLOCK_CHANNEL: self._clock_check})
+        self._transport.start(
+            {**self._hosts, **mailboxes, CLOCK_CHANNEL: self._clock_check, REVOCATION_CHANNEL: self._revocations}
+        )
+        if self._trust.former_members:
+            self._set_peers(self._home.settings.peers)
         self.is_serving = True
         self._serving_since_s = runtime().monotonic_s()
         self._log.info("serving", listen=self._settings.listen, port=port, chains=len(self._hosts))
@@ -614,7 +623,9 @@ class Node:
         self._unusable_files = []
         for name, reload in (
             ("tls", self._refresh_certificates),
+            ("tls/revoked.pem", self._revocations.exchange),
             ("node.yaml", self._refresh_settings),
+            ("dismissed", self._refresh_former_members),
             ("chains", self._interregional.check_files),
         ):
             try:
@@ -649,7 +660,15 @@ class Node:
             self._must_reopen.set()
         note_rotations(home, self._transport.links, [chain.durable_state.view for chain in self._chains])
 
+    def _refresh_former_members(self) -> None:
+        former_members = self._former_members.shut_out(self._home)
+        if former_members != self._trust.former_members:
+            self._trust.former_members = former_members
+            self._set_peers(self._home.settings.peers)
+            self._log.info("former members", organizations=", ".join(sorted(former_members)))
+
     def _set_peers(self, peers: Sequence[PeerSettings]) -> None:
+        peers = [peer for peer in peers if peer.organization not in self._trust.former_members]
         # A stream from a mirror would replace that of its node, because both have the same key.
         self._transport.set_peers(() if self._mirror else peers)
         self._transport.check_sessions()

@@ -27,6 +27,7 @@ reconciling         looks for differences all the time, and mends those of a rec
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
 seats               notes in `node.yaml` that the node has gained or lost a seat
+former_members      ends the access of dismissed organizations
 peer_keys           follows the peers that rotate their consensus keys
 forks               reports to the hub that a region has two histories
 retention           drops the blocks that are older than `retain_days`

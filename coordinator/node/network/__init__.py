@@ -7,6 +7,7 @@ frames          packs consensus messages into the frames of a stream
 traffic         counts the messages that a node sends
 access          decides who may call which method, how often and for how long
 transport       one stream between each pair of nodes, for all chains
+revocations     passes the lists of revoked certificates on to peers
 client          calls the API of a node
 node_calls      a gateway's calls to nodes, with failover if a node does not answer
 day_ahead_calls  the calls of owners and operators in the day-ahead stage

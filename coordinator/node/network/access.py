@@ -87,6 +87,8 @@ class Trust:
         self.credentials = home.credentials(holder)
         self.revoked = home.revoked(self.credentials.authority)
         self._issuers = _issuers(self.credentials)
+        self.former_members: frozenset[str] = frozenset()
+        """The dismissed organizations, whose certificates count no more."""
 
     def refresh(self) -> bool:
         """Reload changed files and return whether there were any.
@@ -107,6 +109,8 @@ class Trust:
         """Raise PeerRefused unless a certificate is valid now."""
         if identity.issuer not in self._issuers:
             raise PeerRefused(f"the authority that certified {identity.name} is not trusted any more")
+        if identity.organization in self.former_members:
+            raise PeerRefused(f"{identity.organization} was dismissed; it needs `gridaccord member admit` on this node")
         check_current(identity, self.revoked, runtime().utc_now())
 
     def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:

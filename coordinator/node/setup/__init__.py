@@ -12,6 +12,7 @@ succession         proves that a validator's new key follows its former keys
 identity           certificates, each bound to one key and its roles
 credential_files   reads a TLS key and its certificates, and notices their renewal
 home               the folder of a node
+dismissed          the notes about dismissed organizations
 mirror_files       the files that tie a node to its mirror
 authorities        the certificate authorities that a node trusts, and their revocation lists
 certificates       issues, renews and revokes the certificates in a node's folder

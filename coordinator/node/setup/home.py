@@ -15,6 +15,7 @@ chains/<name>/genesis.json, ledger.sqlite, consensus.journal, sign.guard, batche
                                 escrow.sqlite
 gateway/<name>/                 the keys of meters, and the data of `gridaccord gateway`
 mirror.json                     the address of the node's mirror: `mirror_files.MirrorNote`
+dismissed/<organization>.txt    the note that an organization was dismissed: `dismissed`
 replaced/<key>                  the notice that a peer's mirror has replaced the machine with this key
 last-backup.txt                 the time of the last complete backup, for the alert `backup` and the metrics
 """

@@ -69,11 +69,14 @@ def revoke(
     ],
     force: Force = False,
 ) -> None:
-    """Revoke certificates. Every node then needs the revocation list, `revoked.pem`."""
+    """Revoke certificates. A node that has the revocation list, `revoked.pem`, passes it on to all others."""
     if not force:
         check_revocation(folder, file.read_bytes())
     revoked = certificates.revoke(folder, file, datetime.datetime.now(datetime.UTC))
-    echo(f"{revoked}: {_way_to_nodes(folder)}")
+    if scope_of(certificates.authority_in(folder).certificate) and (folder / "node.yaml").exists():
+        echo(f"{revoked}: your node passes it on to the other nodes")
+    else:
+        echo(f"{revoked}: give it to one running node with `gridaccord tls install HOME FILE`, which passes it on")
 
 
 @commands.command()
@@ -81,13 +84,6 @@ def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -
     """Renew the certificate authority's own certificate. Every node then needs the new `authority.pem`."""
     path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
     echo(f"{path}: valid for {days} days; send it to every other member, who runs `gridaccord tls install HOME FILE`")
-
-
-def _way_to_nodes(folder: Path) -> str:
-    # A plain copy would overwrite the entries of the other authorities.
-    if scope_of(certificates.authority_in(folder).certificate):
-        return "send it to every other member, who runs `gridaccord tls install HOME FILE`"
-    return "copy it to the folder tls of every node"
 
 
 @commands.command()

@@ -30,6 +30,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.tokens import PROBED_BYTES, Token, TokenSigner
 from coordinator.market.offers import MICRO
 from coordinator.node.network.client import Client
+from coordinator.node.setup.dismissed import forget_dismissal, note_dismissal
 from coordinator.node.setup.feeder_cards import FeederRequest, is_request
 from coordinator.node.setup.founding.codes import TOO_FEW_VALIDATORS
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
@@ -161,6 +162,7 @@ def admit(
         if _has_moved(opened, new):  # The peer gets its new address now, so a repeated command needs this note.
             (opened.path / _MOVED).mkdir(exist_ok=True)
             (opened.path / _MOVED / new.name).write_text(f"{new.address}\n", encoding="utf-8")
+        forget_dismissal(opened.path, new.name)
         if add_peer(opened, new):
             echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
@@ -284,6 +286,7 @@ def dismiss(
     """Signal that an organization should lose its seat.
 
     A quorum of the members must run this command. The organization then loses its seat after the next full epoch.
+    One epoch later, each node refuses it, unless it keeps an account or another seat on that node's chains.
 
     With the name of a feeder, or of your own feeder's parent, the bidding ends. Bills and payments go on.
     """
@@ -301,6 +304,8 @@ def dismiss(
         for name in chains:
             remaining = tuple(one for one in _next_seats(opened, name) if one != voter)
             await _signal_seats(client, opened, name, remaining, force=force)
+        # The node notes a dismissal by itself, but not that of a member whose seat ended long ago.
+        note_dismissal(opened.path, organization)
 
     with_client(home, address, "gateway", work)
 
