@@ -24,6 +24,7 @@ feeder_cards       the public files with which a community joins a running regio
 roles              the role of a chain: hub, group or region
 feeder_genesis     prepares the feeders that bid in their parent regions
 interval_genesis   prepares market intervals for a new consortium
+first_approvers    the approvers that are in force from a chain's first block
 members            the keys of an organization, and how it joins a consortium
 day_ahead_genesis  prepares the day-ahead stage for a new consortium
 tree_genesis       prepares a tree of groups for a new consortium

@@ -21,7 +21,7 @@ import datetime
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 
 import yaml
 from cryptography import x509
@@ -46,6 +46,7 @@ from coordinator.node.setup.certificates import (
 )
 from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_shared
 from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.first_approvers import ApproverChoice
 from coordinator.node.setup.home import Home, Key, PeerSettings, is_address, make_private, without_unused
 from coordinator.node.setup.identity import (
     Authority,
@@ -67,6 +68,7 @@ NEXT_KEY = "keys/participant.next.key"
 PARTS_KEY = "keys/parts.key"
 """A token only signs. So this key decrypts the private parts of regions, in the place of a validator key there."""
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
+Retention = Annotated[int, Field(ge=1, strict=True)] | Literal["forever"] | None
 
 
 def validator_of(organization: str) -> str:
@@ -84,6 +86,12 @@ class Organization(Strict):
     metrics: str = ""
     parties: str = ""
     """HOST:PORT at which households read their own bills and contracts without a certificate, or empty for none."""
+    approvers: ApproverChoice = None
+    """The approvers on all chains on which the organization has a seat or money, and on its hub, or `none`."""
+    retain_days: Retention = None
+    """The days after which its node erases blocks, or `forever`. A region needs at least 92 by default."""
+
+    _dump = without_unused("approvers", "retain_days")
 
     @field_validator("name")
     @classmethod
@@ -120,7 +128,7 @@ class Member(Organization):
         proven_former_keys(self.successions, bytes.fromhex(self.validator_key))
         return self
 
-    _dump = without_unused("authority", "successions", "parts_key")
+    _dump = without_unused("approvers", "retain_days", "authority", "successions", "parts_key")
 
     def own_authority(self) -> x509.Certificate:
         """Return the member's authority. Raises PeerRefused unless it is valid for this member's name only."""

@@ -22,6 +22,7 @@ from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
+from coordinator.node.setup.first_approvers import FIRST_APPROVERS
 from coordinator.treasury.module import TREASURY
 
 GROUP = "gridaccord.modules"
@@ -53,5 +54,6 @@ MODULES = (
     DAY_AHEAD,
     TREASURY,
     PREDECESSOR,
+    FIRST_APPROVERS,
     *installed_modules(),
 )

@@ -93,7 +93,9 @@ async def _lacks_port(home: Home) -> bool:
 @commands.command()
 def new(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="A new folder, or yours to give it a new card.")],
-    card: Annotated[Path, typer.Argument(metavar="CARD", help="The file from `gridaccord party card`.")],
+    card: Annotated[
+        Path | None, typer.Argument(metavar="CARD", help="The file from `party card`. Before a founding, leave it out.")
+    ] = None,
     name: Annotated[str, typer.Option(help="Your name on the chain. Default: a pseudonym.")] = "",
     key: Annotated[Path | None, typer.Option(metavar="FILE", help="Use this key instead of a new one.")] = None,
 ) -> None:
@@ -101,7 +103,8 @@ def new(
 
     A party's folder takes a newer card of the same chain, for example after a node has moved. Its key stays.
     """
-    region, signer = read_settings(card, Card), None if key is None else load_key(key)
+    region = None if card is None else read_settings(card, Card)
+    signer = None if key is None else load_key(key)
     if folder.exists():
         _replace_card(folder, region, is_other_party=key is not None or name not in ("", _name_in(folder)))
         return
@@ -109,13 +112,15 @@ def new(
     if key is not None:
         shutil.copy(key, folder / KEY)
     signer = signer or create_key(folder / KEY)
-    write_settings(folder / CARD, region)
+    if region is not None:
+        write_settings(folder / CARD, region)
     name = name or pseudonym(signer.public_key)
     possession = prove_possession(signer, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
     registration = pb.NewParticipant(participant=name, public_key=signer.public_key, possession=possession)
     (folder / _REGISTRATION).write_text(MessageToJson(registration, preserving_proto_field_name=True), "utf-8")
     echo(name)
-    echo(f"to register this key, send {folder / _REGISTRATION} to a validator of {region.chain}", err=True)
+    recipient = f"a validator of {region.chain}" if region else "the member that names you under `approvers`"
+    echo(f"to register this key, send {folder / _REGISTRATION} to {recipient}", err=True)
 
 
 def _name_in(folder: Path) -> str:
@@ -126,12 +131,12 @@ def _name_in(folder: Path) -> str:
         return ""
 
 
-def _replace_card(folder: Path, card: Card, *, is_other_party: bool) -> None:
-    """Raise ConfigurationError unless the folder is this party's, and the card is a new one for the same chain."""
-    old = None if is_other_party or not (folder / CARD).exists() else read_settings(folder / CARD, Card)
-    if old is None or old == card:
+def _replace_card(folder: Path, card: Card | None, *, is_other_party: bool) -> None:
+    """Raise ConfigurationError unless the folder is this party's, and the card is new, and of no other chain."""
+    old = read_settings(folder / CARD, Card) if (folder / CARD).exists() else None
+    if is_other_party or card is None or old == card or (old is None and not _name_in(folder)):
         raise ConfigurationError(f"{folder}: exists already; keys are never overwritten, choose another folder")
-    if old.chain_id != card.chain_id:
+    if old is not None and old.chain_id != card.chain_id:
         remedy = f"for the chain of this card, choose another folder, with --key {folder / KEY}"
         raise ConfigurationError(f"{folder}: belongs to chain {old.chain} ({old.chain_id[:16]}); {remedy}")
     write_settings(folder / CARD, card)

@@ -14,6 +14,7 @@ from coordinator.interval.chain.region import NAME
 from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.feeder_cards import REQUEST
+from coordinator.node.setup.founding.choices import missing_choices
 from coordinator.node.setup.founding.documents import Documents
 from coordinator.node.setup.founding.exchange import check_latest, own_member, prepare_part, read_parts
 from coordinator.node.setup.founding.folders import complete_home
@@ -52,6 +53,7 @@ def init(consortium: ConsortiumFile, output: Output, strict: Strict = False, acc
     def approve(with_members: Consortium) -> None:
         nonlocal case
         diagnostics.extend(with_members.warnings)
+        diagnostics.extend(missing_choices(with_members, {one.name: one for one in with_members.organizations}))
         if intervals:
             case = market_case(intervals, consortium.parent, can_import=bool(settings.parent_cards))
             diagnostics.extend(_grid_diagnostics(case, intervals, consortium.parent))

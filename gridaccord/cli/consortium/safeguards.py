@@ -9,8 +9,10 @@ import stat
 from collections.abc import Iterator
 
 from coordinator.interval.chain.region import NAME as REGION_MODULE
+from coordinator.ledger.machine.approvals import control_of
 from coordinator.node.setup.credential_files import GATEWAY_KEY
 from coordinator.node.setup.home import Home
+from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from protos.gridaccord.v1 import service_pb2 as pb
 
 
@@ -29,7 +31,20 @@ def _missing(home: Home, status: pb.StatusReply) -> Iterator[tuple[str, str]]:
     if has_market and not (home.path / GATEWAY_KEY).exists():
         remedy = f"create the folder {home.path / GATEWAY_KEY.parent}, and renew the certificates"
         yield "gateway_key", f"a gateway would hold the key that pays: {remedy}"
+    if has_market and home.settings.retain_days is None:
+        yield "retention", "blocks keep each meter's readings for ever: add `retain_days` to node.yaml, and restart"
+    if unguarded := [chain.name for chain in status.chains if _lacks_approvers(home, chain.name)]:
+        problem = f"one key acts for {home.settings.organization} on {', '.join(unguarded)}"
+        yield "approvers", f"{problem}: name approvers with `gridaccord submit HOME approvers`"
     alone = [chain.name for chain in status.chains if len(chain.seats) == 1 and chain.may_vote]
     if alone and not status.mirror:
         problem = f"only this machine has the latest blocks of {', '.join(alone)}"
         yield "mirror", f"{problem}: make a mirror with `gridaccord restore --mirror`"
+
+
+def _lacks_approvers(home: Home, chain: str) -> bool:
+    ledger = home.chain_folder(chain) / LEDGER
+    if not ledger.exists():
+        return False
+    with open_view(ledger) as view:
+        return control_of(view, home.settings.organization) is None

@@ -16,5 +16,6 @@ community    checks a community against the card of the region that it joins
 amendment    derives what new terms change in a running consortium
 folders      writes a member's folder
 own_region   makes a region's part from its own files
+choices      a member's approvers and retention, and the warnings without them
 exchange     the signed file in which a member sends its parts to the others
 """

@@ -38,3 +38,15 @@ RESOURCE_NOT_CONNECTED = Code(
     "new terms have resources that the region's chain has not registered",
     "connect each with `gridaccord contract connect`",
 )
+APPROVERS_NOT_NAMED = Code(
+    "approvers-not-named",
+    Kind.EVENT,
+    "a member names no approvers, so one key can move all its money",
+    "name them under `approvers`, or write `approvers: none`",
+)
+RETENTION_NOT_CHOSEN = Code(
+    "retention-not-chosen",
+    Kind.EVENT,
+    "a region's node will keep all blocks, and with them each household's load curve",
+    "write `retain_days: 92` or more, or `retain_days: forever`",
+)

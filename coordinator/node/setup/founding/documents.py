@@ -29,6 +29,7 @@ from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.bound_files import genesis_parameters
 from coordinator.node.setup.feeder_cards import ParentCard
 from coordinator.node.setup.feeder_genesis import feeder_gate_closure_s
+from coordinator.node.setup.first_approvers import FIRST_APPROVERS, ApproverSettings
 from coordinator.node.setup.founding.differences import canonical
 from coordinator.node.setup.founding.joining import fitted_grid, join_grids
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
@@ -182,6 +183,13 @@ class Documents:
         bound = self._grid_files.get(chain.name, {})
         named = {name: self._members[name].participant_key for name in self._parties(chain)}
         named |= {validator_of(name): self._members[name].validator_key for name in self._followers.get(chain.name, ())}
+        approvers = self._approvers(chain)
+        listed = {(one.name, one.public_key) for one in chain.participants}
+        people = {person for one in approvers.values() for person in one.keys.items()} - listed
+        sections = self._sections(chain, above)
+        if approvers:
+            assets = {asset.name for asset in chain.assets}
+            sections[FIRST_APPROVERS.name] = {name: one.section(assets) for name, one in approvers.items()}
         content = {
             "format": FORMAT,
             "name": chain.name,
@@ -195,14 +203,24 @@ class Documents:
             "participants": [
                 *({"name": name, "public_key": key} for name, key in named.items()),
                 *(participant.model_dump() for participant in chain.participants),
+                *({"name": name, "public_key": key} for name, key in sorted(people)),
             ],
             "devices": [device.model_dump() for device in chain.devices],
             "assets": [asset.model_dump() for asset in chain.assets],
             "accounts": [account.model_dump() for account in chain.accounts],
             "parameters": {"salt": salt, **chain.parameters, **in_tree, **genesis_parameters(bound)},
-            "modules": self._sections(chain, above),
+            "modules": sections,
         }
         return self._amend(chain.name, content) if self._amend else content
+
+    def _approvers(self, chain: ConsortiumChain) -> dict[str, ApproverSettings]:
+        """Return the approvers of the members that validate a chain, follow it, or have money there."""
+        seats = self._terms.seats(chain)
+        names = {*seats, *self._followers.get(chain.name, ()), *chain.openers, *chain.holders_of_money(seats)}
+        if own := self.own_markets.get(chain.name):
+            names.update(resource.get("owner", "") for resource in own.resources)
+        chosen = ((name, self._members[name].approvers) for name in sorted(names & self._members.keys()))
+        return {name: one for name, one in chosen if isinstance(one, ApproverSettings)}
 
     def _parties(self, chain: ConsortiumChain) -> list[str]:
         """Return the organizations that a chain registers as participants."""
@@ -320,6 +338,7 @@ class Documents:
             listen=own.listen or own.address,
             metrics=own.metrics,
             parties=own.parties,
+            retain_days=own.retain_days if isinstance(own.retain_days, int) else None,
             chains=tuple(map(self._chain_settings, seats)),
             follows=tuple(ChainSettings(name=chain.name, pace=chain.pace) for chain in follows),
             peers=tuple(other.peer for other in self._peers(organization)),

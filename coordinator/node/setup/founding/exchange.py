@@ -37,6 +37,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.node.setup.authorities import REVOKED
 from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.founding.choices import missing_choices, with_choices
 from coordinator.node.setup.founding.differences import canonical, differences
 from coordinator.node.setup.founding.documents import Charter, Documents
 from coordinator.node.setup.founding.joining import join_grids
@@ -199,6 +200,10 @@ def prepare_part(
             check_market(terms.consortium, running)
             diagnostics += check_chains(terms.consortium, terms.keys, views)
     own = _own_regions(terms.consortium, member.name, region_files)
+    files = {path: settings for settings, path in own.values()}
+    chosen = with_choices(member, home, terms.consortium, files)
+    if running is None:
+        diagnostics += missing_choices(terms.consortium, {member.name: chosen})
     (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
     for name in own.keys() & (running.numbered if running else ()):
         if not any(path.exists() for path in _secret_files(home, name)):
@@ -211,7 +216,7 @@ def prepare_part(
             diagnostics += diagnose_grid(case, settings.market_settings(agreed), path.parent)
     approve(diagnostics)
     regions = {name: _sealed(terms, name, one) for name, one in parts.items()}
-    member = with_authority(home, member, now)
+    member = with_choices(with_authority(home, member, now), home, terms.consortium, files)
     part = Part(terms=terms, member=member, time_ms=int(now.timestamp() * 1000), regions=regions)
     if running is not None:
         revoked = (home / REVOKED).read_text(encoding="ascii") if (home / REVOKED).exists() else ""
@@ -327,9 +332,11 @@ def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> Priva
 def _rehearse(part: Part, regions: Mapping[str, RegionPart]) -> None:
     """Build this member's chains without the other parts, so that it finds its own slips before it sends its part."""
     keys = part.terms.keys.items()
-    template = part.member.model_copy(update={"successions": ()})
+    template = part.member.model_copy(update={"successions": (), "approvers": None})
     members = tuple(
-        template.model_copy(update={"name": name, "validator_key": validator, "participant_key": participant})
+        (part.member if name == part.member.name else template).model_copy(
+            update={"name": name, "validator_key": validator, "participant_key": participant}
+        )
         for name, (validator, participant) in keys
     )
     terms = part.terms.consortium.model_copy(update={"intervals": None})

@@ -19,6 +19,7 @@ from typing import Any
 from pydantic import Field
 
 from coordinator.interval.connections.limits import check_limitable
+from coordinator.node.setup.first_approvers import ApproverChoice
 from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, public_grid
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
 from coordinator.node.setup.home import ChainName
@@ -33,6 +34,7 @@ from coordinator.node.setup.interval_genesis import (
     resources_of,
 )
 from coordinator.node.setup.interval_settings import Connection, ExtraResource, IntervalSettings
+from coordinator.node.setup.members import Retention
 from coordinator.node.setup.roles import Sections
 from coordinator.settings.chains import OutageList
 from coordinator.settings.contract_file import ContractTerms
@@ -57,6 +59,10 @@ class RegionFile(RegionBooks):
 
     region: ChainName
     """The name of the region's chain in the terms."""
+    approvers: ApproverChoice = None
+    """Your approvers on this region, on your other chains and on the hub, or `none`. All members see this key."""
+    retain_days: Retention = None
+    """The days after which your node erases blocks, or `forever`. All members see this key."""
     grid: File | None = None
     """The region's grid, with its tie-lines and their far buses."""
     regions: str = BY_AREA

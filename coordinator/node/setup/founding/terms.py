@@ -5,11 +5,13 @@ The terms are a consortium file without anything that is private to a region. `c
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any
 
 from pydantic import Field, ValidationInfo, field_validator
 
 from coordinator.consensus.validators import max_faulty
+from coordinator.ledger.machine.registry import QUORUM
 from coordinator.node.setup.certificates import AUTHORITY
 from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.founding import codes
@@ -87,6 +89,11 @@ class ConsortiumChain(ChainSettlement):
     parameters: dict[str, str] = Field(default_factory=dict)
     modules: dict[str, dict[str, Any]] = Field(default_factory=dict)
     """Additional modules of the chain's state machine, each with its section of the genesis document."""
+
+    def holders_of_money(self, seats: Sequence[str]) -> set[str]:
+        """Return the participants that have money on the chain, or can create it. `seats` are its validators."""
+        issuers = (seats if asset.issuer == QUORUM else (asset.issuer,) for asset in self.assets)
+        return {account.owner for account in self.accounts}.union(*issuers)
 
 
 class Consortium(Strict):

@@ -1,6 +1,7 @@
 """A new consortium is safe without any option, and `status` tells an older folder what it lacks."""
 
 import asyncio
+import json
 import os
 import shutil
 import stat
@@ -16,7 +17,7 @@ from coordinator.node.network.revocations import Revocations
 from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, read_renewed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import make_authority, make_revocations, read_identity
-from tests.coordinator.node.mishaps.story import union_in
+from tests.coordinator.node.mishaps.story import MEMBERS, union_in
 from tests.gridaccord.operation.gateway.test_after_upkeep import skip_to
 
 pytestmark = pytest.mark.slow
@@ -46,14 +47,14 @@ def test_new_folders_are_private_and_their_gateways_cannot_pay(union):
     credentials = read_renewed(Path("beta") / GATEWAY_KEY)
     assert read_identity(credentials.certificate, credentials.authority).is_shared
 
-    assert [*union.status("beta")["unsafe"]] == ["mirror"]
-    assert "unsafe" not in union.status("delta")
+    assert [*union.status("beta")["unsafe"]] == ["approvers", "mirror"]
+    assert [*union.status("delta")["unsafe"]] == ["approvers"]
     Path("delta").chmod(0o755)
     assert "unsafe: mode 0755 opens the folder to other users" in union.succeed("status", "delta").out
 
     union.make_mirror()
     assert mode_of(union.homes["mirror"]) == 0o700
-    assert "unsafe" not in union.status("beta")
+    assert [*union.status("beta")["unsafe"]] == ["approvers"]
 
 
 def test_a_sole_validator_raises_an_alert_after_two_days_without_a_copy(union):
@@ -119,3 +120,49 @@ def test_a_list_counts_only_if_the_issuer_has_signed_it(union):
         asyncio.run(lists.receive(b"alpha", data))
     lists.exchange()
     assert not home.revoked(trust.credentials.authority)
+
+
+def test_the_approvers_of_a_region_file_are_in_force_from_the_first_block(union):
+    for port, name in enumerate(MEMBERS, 7131):
+        union.succeed("member", "keys", name, "--address", f"127.0.0.1:{port}", "--parties", f"127.0.0.1:{port + 10}")
+    money = {"role": "region", "assets": [{"name": "EUR", "issuer": "quorum"}], "limits": {"EUR": "900000 EUR"}}
+    regions = [{"name": "coast", "validators": ["alpha"], **money}, {"name": "valley", "validators": ["beta"], **money}]
+    members = [f"{name}/member.yaml" for name in MEMBERS]
+    terms = {"name": "union", "members": members, "chains": [{"name": "hub", "role": "hub"}, *regions]}
+    Path("terms.yaml").write_text(json.dumps(terms))
+
+    def prepare_valley(**keys):
+        Path("valley.yaml").write_text(json.dumps({"region": "valley", **keys}))
+        ran = union.run("prepare", "beta", "terms.yaml", "valley.yaml", "--accept", "approvers-not-named")
+        return ran.code, ran.out + ran.err
+
+    code, shown = prepare_valley()
+    assert (code, "approvers-not-named" in shown) == (0, True)
+    code, shown = prepare_valley(approvers="none")
+    assert (code, "approvers-not-named" in shown) == (0, False)
+    people = ("cfo", "deputy")
+    for name in people:
+        union.succeed("party", "new", name, "--name", name)
+    approvers = {"people": [f"{name}/registration.json" for name in people], "limits": {"EUR": "5000 EUR"}}
+    assert "at least 2 people" in prepare_valley(approvers=approvers | {"people": ["cfo/registration.json"]})[1]
+    assert "no chain has the asset USD" in prepare_valley(approvers=approvers | {"limits": {"USD": "1 USD"}})[1]
+    assert prepare_valley(approvers=approvers, retain_days=400)[0] == 0
+    for name in ("alpha", "gamma", "delta"):
+        union.succeed("prepare", name, "terms.yaml")
+    for name in MEMBERS:
+        union.succeed("assemble", name, *Path().glob("*.part"))
+    assert [Home(Path(name)).settings.retain_days for name in ("alpha", "beta")] == [None, 400]
+    union.start(*MEMBERS)
+    union.succeed("status", "beta", "--wait")
+    assert "approvers" not in union.status("beta")["unsafe"]
+    assert "for alpha on hub, coast" in union.status("alpha")["unsafe"]["approvers"]
+
+    mint = ("signal", "beta", "mint", '{"owner": "beta", "asset": "EUR", "amount": "400000 EUR"}', "--chain", "valley")
+    refused = union.run(*mint)
+    assert ("needs_approval" in refused.err, union.balance_eur("beta", "beta")) == (True, 0)
+    union.succeed("party", "card", "beta", "--chain", "valley", "-o", "card.yaml")
+    for name in people:
+        union.succeed("party", "new", name, "card.yaml")
+        union.succeed("contract", "accept", name, union.status("beta")["orders"][0]["id"])
+    union.succeed(*mint)
+    assert union.balance_eur("beta", "beta") == 400_000
