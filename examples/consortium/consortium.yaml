@@ -1,12 +1,14 @@
 # Five organizations and two regions that trade electricity. Replace names, addresses and the grid, then run:
 #   gridaccord init examples/consortium/consortium.yaml -o northern
+# For real money, name each organization's `approvers`, as docs/guides/founding.md shows. All five validate each chain.
+# A chain with one validator needs a mirror: docs/guides/mirror.md.
 name: northern
 organizations:
-  - {name: alpha, address: "127.0.0.1:7101", metrics: "127.0.0.1:7201"}
-  - {name: beta, address: "127.0.0.1:7102", metrics: "127.0.0.1:7202"}
-  - {name: gamma, address: "127.0.0.1:7103", metrics: "127.0.0.1:7203"}
-  - {name: delta, address: "127.0.0.1:7104", metrics: "127.0.0.1:7204"}
-  - {name: epsilon, address: "127.0.0.1:7105", metrics: "127.0.0.1:7205"}
+  - {name: alpha, address: "127.0.0.1:7101", metrics: "127.0.0.1:7201", approvers: none, retain_days: 400}
+  - {name: beta, address: "127.0.0.1:7102", metrics: "127.0.0.1:7202", approvers: none, retain_days: 400}
+  - {name: gamma, address: "127.0.0.1:7103", metrics: "127.0.0.1:7203", approvers: none, retain_days: 400}
+  - {name: delta, address: "127.0.0.1:7104", metrics: "127.0.0.1:7204", approvers: none, retain_days: 400}
+  - {name: epsilon, address: "127.0.0.1:7105", metrics: "127.0.0.1:7205", approvers: none, retain_days: 400}
 chains:
   - name: hub
     role: hub

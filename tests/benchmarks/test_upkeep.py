@@ -16,7 +16,8 @@ from tests.support.shortcuts import shortcuts
 NO_UPKEEP = {
     "is done once, before the market runs": {
         "consortium": "create-it",
-        "founding": "make-keys agree-on-terms prepare-your-part start-your-node connect-your-devices run-it-for-real",
+        "founding": "make-keys agree-on-terms prepare-your-part name-your-approvers start-your-node make-a-mirror"
+        " connect-your-devices run-it-for-real",
         "gateway": "run-on-another-machine",
         "market-interval": "set-up-the-market",
         "meters": "let-a-gateway-sign-a-batch-once",

@@ -1,4 +1,4 @@
-"""The guide from nothing to a paid bill gives the right amounts, with six commands and three files of each member."""
+"""The guide from nothing to a paid bill gives the right amounts, with few commands and three files of each member."""
 
 from __future__ import annotations
 
@@ -33,11 +33,12 @@ def walked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     return folder
 
 
-def test_a_member_needs_six_commands_and_three_files() -> None:
+def test_a_member_needs_six_commands_and_three_files_and_four_commands_for_its_mirror() -> None:
     steps = blocks(GUIDE)
     lines = [line for step in steps if step.runs for line in step.text.splitlines() if "beta" in line]
     commands = [command for line in lines for command in re.findall(r"gridaccord (member keys|\w+)", line)]
-    assert commands == ["member keys", "prepare", "assemble", "serve", "gateway", "bills"]
+    for_mirror = ["status", "backup", "restore", "serve"]
+    assert commands == ["member keys", "prepare", "assemble", "serve", *for_mirror, "gateway", "bills"]
     files = {file for line in lines for file in re.findall(r"\S+\.yaml", line) if not file.startswith("alpha/")}
     assert files == {"terms.yaml", "valley.yaml", "beta/gateway-valley.yaml"}
 
@@ -54,6 +55,10 @@ def test_each_owner_is_paid_for_its_metered_energy(walked: Path, tmp_path: Path)
             {name: 22 * power_mw * 30 / 3600 for name, power_mw in powers_mw.items()}, abs=1e-4
         )
         assert not any(row["owed"] or row["suspended"] for row in rows)
+
+    for owner in POWERS_MW:
+        assert '"serving"' in (walked / f"{owner}-mirror.log").read_text()
+        assert (walked / owner / "mirror.json").exists()
 
     excerpt = next(step.text for step in blocks(GUIDE) if "FILL_IN" in step.text)
     assert excerpt.splitlines()[0] == "load-town:"

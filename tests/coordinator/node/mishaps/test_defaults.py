@@ -59,7 +59,7 @@ def test_new_folders_are_private_and_their_gateways_cannot_pay(union):
 
 def test_a_sole_validator_raises_an_alert_after_two_days_without_a_copy(union):
     union.found()
-    start_s = time.time()
+    start_s = int(time.time())
     skip_to(start_s + 47 * 3600)
     assert "backup" not in kinds_of_alerts(union, "beta")
     skip_to(start_s + 49 * 3600)
