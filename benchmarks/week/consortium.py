@@ -140,7 +140,9 @@ class SimulatedConsortium:
     def alerts(self) -> Iterator[tuple[str, Alert]]:
         """Yield the alerts that `status` shows now, each with the organization of its node."""
         for organization, node in self._nodes.items():
-            yield from ((organization, alert) for alert in node._alerts() if alert.kind is not Kind.DISK)
+            # The simulation has no disk of its own, and makes no daily backups.
+            shown = (alert for alert in node._alerts() if alert.kind not in (Kind.DISK, Kind.BACKUP))
+            yield from ((organization, alert) for alert in shown)
 
     def states(self) -> list[LedgerState]:
         """Return the state of each chain at each of its running validators."""

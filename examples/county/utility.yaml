@@ -1,8 +1,8 @@
 # A market of two regions, with an interval every 30 seconds. The guide docs/guides/community.md starts it.
 name: county
 organizations:
-  - {name: alpha, address: "127.0.0.1:7141", parties: "127.0.0.1:7151"}
-  - {name: beta, address: "127.0.0.1:7142", parties: "127.0.0.1:7152"}
+  - {name: alpha, address: "127.0.0.1:7141", parties: "127.0.0.1:7151", approvers: none, retain_days: forever}
+  - {name: beta, address: "127.0.0.1:7142", parties: "127.0.0.1:7152", approvers: none, retain_days: forever}
 chains:
   - {name: hub, role: hub, assets: &euro [{name: EUR, issuer: quorum}]}
   - name: north

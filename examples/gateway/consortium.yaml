@@ -1,10 +1,10 @@
 # Four organizations and two regions, with a market interval every 30 seconds. Gates close by the clock.
 name: quick
 organizations:
-  - {name: alpha, address: "127.0.0.1:7131"}
-  - {name: beta, address: "127.0.0.1:7132"}
-  - {name: gamma, address: "127.0.0.1:7133"}
-  - {name: delta, address: "127.0.0.1:7134"}
+  - {name: alpha, address: "127.0.0.1:7131", approvers: none, retain_days: forever}
+  - {name: beta, address: "127.0.0.1:7132", approvers: none, retain_days: forever}
+  - {name: gamma, address: "127.0.0.1:7133", approvers: none, retain_days: forever}
+  - {name: delta, address: "127.0.0.1:7134", approvers: none, retain_days: forever}
 chains:
   - name: hub
     role: hub

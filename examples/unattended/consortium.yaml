@@ -1,10 +1,10 @@
 # Three utilities, each with the chain of its own region. With a fourth node, the hub goes on while any one is down.
 name: unattended
 organizations:
-  - {name: upland, address: "127.0.0.1:7341"}
-  - {name: town, address: "127.0.0.1:7342"}
-  - {name: coast, address: "127.0.0.1:7343"}
-  - {name: exchange, address: "127.0.0.1:7344"}
+  - {name: upland, address: "127.0.0.1:7341", approvers: none, retain_days: forever}
+  - {name: town, address: "127.0.0.1:7342", approvers: none, retain_days: forever}
+  - {name: coast, address: "127.0.0.1:7343", approvers: none, retain_days: forever}
+  - {name: exchange, address: "127.0.0.1:7344", approvers: none, retain_days: forever}
 chains:
   - {name: hub, role: hub, assets: [{name: EUR, issuer: exchange}]}
   - name: upland

@@ -1,8 +1,8 @@
 # The grid's operator and a supplier keep a market of one region. The operator closes each gate by hand.
 name: street
 organizations:
-  - {name: grid, address: "127.0.0.1:7451", parties: "127.0.0.1:7459"}
-  - {name: valley, address: "127.0.0.1:7452"}
+  - {name: grid, address: "127.0.0.1:7451", parties: "127.0.0.1:7459", approvers: none, retain_days: forever}
+  - {name: valley, address: "127.0.0.1:7452", approvers: none, retain_days: forever}
 chains:
   - {name: hub, role: hub, assets: [{name: EUR}]}
   - name: town
