@@ -185,6 +185,7 @@ def test_rotations_move_keys_into_a_token_and_a_gateway_cannot_pay(hsm, tmp_path
                 signature(kind)
         with pytest.raises(CallFailed, match="must not have an order's key"):
             signature("sealed_offers", key=OrderKey(bytes(32), bytes(32)))
+        shutil.rmtree("gamma/gateway-key")  # The folder is now like one of an earlier release.
         for stranger in ({"caller": "beta"}, {"role": "auditor"}, {"signer": "gamma", "caller": "gamma"}):
             with pytest.raises(CallFailed, match="permission_denied"):
                 signature("sealed_offers", **stranger)

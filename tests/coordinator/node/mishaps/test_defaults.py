@@ -19,6 +19,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import make_authority, make_revocations, read_identity
 from tests.coordinator.node.mishaps.story import MEMBERS, union_in
 from tests.gridaccord.operation.gateway.test_after_upkeep import skip_to
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 
@@ -137,7 +138,8 @@ def test_the_approvers_of_a_region_file_are_in_force_from_the_first_block(union)
         return ran.code, ran.out + ran.err
 
     code, shown = prepare_valley()
-    assert (code, "approvers-not-named" in shown) == (0, True)
+    assert code == 0
+    assert "one key can move all money of beta" in raised("approvers-not-named", shown)
     code, shown = prepare_valley(approvers="none")
     assert (code, "approvers-not-named" in shown) == (0, False)
     people = ("cfo", "deputy")

@@ -427,6 +427,7 @@ def test_a_member_is_told_that_chains_use_no_shift_range_and_no_nameplate(foundi
     warnings = founding.prepare("alpha").err
     assert raised("phase-shifter-fixed", warnings)
     assert raised("nameplate-rating-ignored", warnings)
+    assert "alpha will keep each meter's readings" in raised("retention-not-chosen", warnings)
 
 
 @pytest.mark.slow
