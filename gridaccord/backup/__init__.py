@@ -8,6 +8,7 @@ invoice_folders  does both for a folder of invoices
 snapshots        makes snapshots for a new member, and checks them
 report_files     the signed files that members exchange after a disaster
 stopped_chain    reads and changes the files of a chain for a recovery
+followers        fetches the blocks that a recovering hub lacks from its followers
 losses           says in money what a recovery drops
 promotion        lets a mirror take over from its node
 """

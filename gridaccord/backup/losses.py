@@ -58,8 +58,8 @@ def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple
     lines = [f"this ledger ends at {utc_text(header.time_ms // 1000)}, with block {header.height}"]
     if is_hub(store.genesis):
         lines.append(
-            "not restored: the settlements and bank payments in dropped blocks; record the bank payments again,"
-            " and see the alerts of the regions' nodes for the amount of each region's settlements"
+            "not restored: the settlements and bank payments in later blocks, which no answering follower has;"
+            " record those bank payments again"
         )
     else:
         lines.append(

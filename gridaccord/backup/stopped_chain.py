@@ -5,7 +5,8 @@ Each change is atomic, and the files are safe to start from after any of them.
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 
 from coordinator.consensus.disaster.decision import journal_after
 from coordinator.consensus.disaster.reports import Ledger, Proof, Standing, standing_of
@@ -80,6 +81,18 @@ class StoppedChain(ClosableFile):
     def store(self) -> Store:
         """The ledger, for reading."""
         return self._store
+
+    @contextmanager
+    def writing(self) -> Iterator[Store]:
+        """Yield the ledger for adding final blocks. Afterwards, `store` and `standing` have these blocks."""
+        path = self._store.path
+        self._store.close()
+        try:
+            with Store.open(path) as store:
+                yield store
+        finally:
+            self._store = self._files.enter_context(Store.open(path, read_only=True))
+            self._ledger = _ledger_of(self._store)
 
     def digest_at(self, height: int) -> bytes | None:
         """Return the digest of a block in the ledger, or None."""

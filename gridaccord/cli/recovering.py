@@ -24,6 +24,7 @@ from coordinator.node.network.client import statuses_of
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import MEMBER
 from gridaccord.backup.folder import BackupError
+from gridaccord.backup.followers import fetch_from_followers
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
 from gridaccord.backup.promotion import Promotion, mirror_set_aside
 from gridaccord.backup.report_files import Filed, read_reports, unused_file, write_report
@@ -220,6 +221,7 @@ class _Member:
         self._published: dict[str, Filed] = {}
         self._since_ms: dict[str, int] = {}
         """For each chain, the time before which a report belongs to an earlier recovery."""
+        self._asked_followers: set[str] = set()
         self._losses: dict[str, tuple[str, ...]] = {}
 
     def advance(self) -> tuple[dict[str, Progress], list[Diagnostic]]:
@@ -285,14 +287,16 @@ class _Member:
                 else:
                     problem = "is older than this node's last block or loss"
                     unused.append(unused_file(path, problem, "its member must run `gridaccord recover` again"))
-        if len(self._own_keys) > 1:
-            recovery = Recovery(chain.standing(), others.values(), self._without, chain.digest_at, Ed25519Scheme())
-            chain.choose_key(recovery.validators)
+        self._choose_key(chain, others.values())
         while True:
             own = chain.standing()
             self._publish(chain, own.report, wanted_ms)
             recovery = Recovery(own, others.values(), self._without, chain.digest_at, Ed25519Scheme())
             if chain.name not in self._losses and recovery.next_step(False).status in _NEED_CONSENT:
+                if is_hub(chain.store.genesis) and chain.name not in self._asked_followers:
+                    self._ask_followers(chain)
+                    self._choose_key(chain, others.values())
+                    continue
                 self._losses[chain.name] = describe_loss(self._home, chain.store, self._known(reports.values()))
             step = recovery.next_step(self._accepts_loss)
             if step.record is None:
@@ -316,6 +320,18 @@ class _Member:
             message += "; it has signed for a recovery that was not finished, and votes again in the next epoch"
         block = None if header is None else header.digest.hex()
         return Progress(step.status, names, height, block, message, self._losses.get(chain.name, ()))
+
+    def _choose_key(self, chain: StoppedChain, others: Collection[Report]) -> None:
+        if len(self._own_keys) > 1:
+            recovery = Recovery(chain.standing(), others, self._without, chain.digest_at, Ed25519Scheme())
+            chain.choose_key(recovery.validators)
+
+    def _ask_followers(self, hub: StoppedChain) -> None:
+        """Fetch a hub's later blocks. Raises BackupError if the consent would drop blocks that a follower may have."""
+        self._asked_followers.add(hub.name)
+        without = {self._names[key] for key in self._without}
+        if (problem := fetch_from_followers(self._home, hub, without)) and self._accepts_loss:
+            raise BackupError(f"{self._home.path}: {problem}")
 
     def _running_voters(self, chain: StoppedChain, keys: Collection[bytes]) -> list[bytes]:
         """Return those of these validators whose nodes say that they vote. Nothing is signed because of an answer."""

@@ -59,19 +59,7 @@ class Queries(StoreThread[TransactionIndex]):
         return self._latest.get(height) or self.block(height, b"")
 
     def block(self, height: int, digest: bytes) -> pb.BlockReply:
-        """Return a final block by digest or, if `digest` is empty, by height. Raises NotFound."""
-        store = self._now()
-        if digest:
-            header = store.header_by_digest(digest)
-            if header is None:
-                raise NotFound(store.explain_absence(f"no final block {digest.hex()}"))
-            height = header.height
-        block = store.block(height) if height <= store.state.header.height else None
-        if block is None:
-            _check_kept(store, height)
-            raise NotFound(f"no final block at height {height}; the chain is at height {store.state.header.height}")
-        receipts = store.receipts(height) if block.header.version < OLDEST_TRADING_VERSION else ()
-        return block_reply(block, store.certificate(height), receipts)
+        return stored_block(self._now(), height, digest)
 
     def batch(self, height: int, place: int) -> bytes:
         """Return the encoded readings of a final transaction. Raises NotFound."""
@@ -201,6 +189,21 @@ class Queries(StoreThread[TransactionIndex]):
             history=history,
             header=header.encode(),
         )
+
+
+def stored_block(store: Store, height: int, digest: bytes) -> pb.BlockReply:
+    """Return a final block by digest or, if `digest` is empty, by height. Raises NotFound."""
+    if digest:
+        header = store.header_by_digest(digest)
+        if header is None:
+            raise NotFound(store.explain_absence(f"no final block {digest.hex()}"))
+        height = header.height
+    block = store.block(height) if height <= store.state.header.height else None
+    if block is None:
+        _check_kept(store, height)
+        raise NotFound(f"no final block at height {height}; the chain is at height {store.state.header.height}")
+    receipts = store.receipts(height) if block.header.version < OLDEST_TRADING_VERSION else ()
+    return block_reply(block, store.certificate(height), receipts)
 
 
 def block_reply(block: Block, certificate: Certificate | None, receipts: Sequence[Receipt]) -> pb.BlockReply:

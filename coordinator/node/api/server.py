@@ -22,7 +22,7 @@ from coordinator.node.api.advice import Advice
 from coordinator.node.api.alerts import Kind
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.money import money_of
-from coordinator.node.api.queries import NotFound, Queries
+from coordinator.node.api.queries import NotFound, Queries, stored_block
 from coordinator.node.api.recent_results import RecentResults
 from coordinator.node.api.snapshots import may_have_snapshot, snapshot_parts
 from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, submit_all
@@ -252,7 +252,12 @@ class LedgerService:
         return reply
 
     async def block(self, request: pb.BlockRequest, context: Any) -> Any:
-        """Return a final block."""
+        """Return a final block. A hub's followers answer too, because they give a recovering hub its blocks back."""
+        if (followed := self._followed.get(request.chain_id)) and is_hub(followed.genesis):
+            try:
+                return await self._escrow_readers[request.chain_id].read(stored_block, request.height, request.digest)
+            except NotFound as error:
+                await context.abort(grpc.StatusCode.NOT_FOUND, str(error))
         await self._private(request.chain_id, context)
         return await self._read(request.chain_id, context, "block", request.height, request.digest)
 

@@ -127,6 +127,22 @@ class Settlements:
             yield Difference(Cause.SETTLEMENTS, self._region, topic, amount_micro, asset, parties, text, is_proven=True)
 
 
+def dropped_by_hub(hub: LedgerState, region: LedgerState) -> Iterator[Difference]:
+    """Yield a region's balance in each asset, by the node's last state of a hub that has left this history."""
+    name = region_books(region).region
+    books = hub_books(hub)
+    problem = f"the hub has dropped blocks that this node has, so region {name} no longer follows it"
+    remedy = (
+        "ask the hub's validators to recover again from their backups while this node runs; or give these blocks up:"
+        " stop the node, keep the hub's ledger.sqlite* and escrow.sqlite* elsewhere as proof, and start it"
+    )
+    for asset in sorted({asset for _, asset in books.limits()}) or [""]:
+        amount_micro = books.position(name, asset)
+        balance = f"it {'owes' if amount_micro < 0 else 'is owed'} {_money(amount_micro, asset)}"
+        text = f"{problem}; at block {hub.header.height:,}, {balance}: {remedy}"
+        yield Difference(Cause.SETTLEMENTS, name, f"dropped/{asset}", amount_micro, asset, ("hub",), text)
+
+
 def has_market(hub: LedgerState, region: LedgerState) -> bool:
     """Return whether a member of a hub is a region of its market."""
     if not (any(hub.view.items(INTERVAL_HUB.prefix)) and any(region.view.items(INTERVAL_REGION.prefix))):

@@ -206,9 +206,13 @@ class FollowedChain:
         self.new_block: asyncio.Event = Notice()
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
+        self.is_rewound = False
+        """True while the chain's validators say that they have dropped blocks of this ledger (`forks`)."""
         self.final_at = runtime().monotonic_s()
         self.fault = ""
         """The reason why the chain is no longer followed; empty while it is followed."""
+        self.has_fork = False
+        """True if a source has shown a final block that contradicts this ledger."""
         self._peers = {peer.consensus_keys[0]: _Peer(peer) for peer in ([own_node] if own_node else peers)}
         self._digests: FIFOCache[int, bytes] = FIFOCache(_LAG_BLOCKS)
         self._taking = asyncio.Lock()
@@ -429,6 +433,7 @@ class FollowedChain:
             check_finality(self.machine, self.durable_state, block, certificate)
         except InvalidCertificate:
             return refusal
+        self.has_fork = True
         problem = f"two different histories are final at height {height}, so too many validators are faulty"
         return SafetyViolation(f"{problem}; inform their organizations")
 

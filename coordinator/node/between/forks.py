@@ -3,6 +3,8 @@
 When two histories meet, the validators on the shorter one get no further block. Each of them that validates or follows
 the hub compares its last blocks with those of the other validators. It checks a proof as the hub will, so a peer cannot
 cause a report by lying.
+
+The same watch notices a followed hub that has dropped blocks, before that hub reaches their heights again.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from itertools import cycle
 
 from coordinator.consensus.epochs import boundary_height
 from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.validators import max_faulty
 from coordinator.escrow.ledger.chains import Finalization, Fork
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.handlers import FORK
@@ -22,6 +25,7 @@ from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.block import decode_block
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.store import Store
+from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.chain.host import ChainHost
@@ -58,9 +62,21 @@ async def report_forks(
     turns = cycle(regions)
     while True:
         await asyncio.sleep(runtime().pause_s(_LOOK_S))
+        for hub in {one.hub: None for one in regions}:
+            if isinstance(hub, FollowedChain):
+                hub.is_rewound = not hub.is_healthy and await _is_rewound(hub, peers(), trust)
         region = next((one for _, one in zip(regions, turns, strict=False) if _is_suspect(one)), None)
         if region is not None and (fork := await _find_fork(region, peers(), trust)):
             await _report(region, fork, log.bind(chain=region.host.genesis.name))
+
+
+async def _is_rewound(hub: FollowedChain, peers: Sequence[PeerSettings], trust: Trust) -> bool:
+    """Return whether more validators than can be faulty have a later block at a height that this node has."""
+    own = hub.durable_state.header
+    seated = committee(hub.durable_state.view, CURRENT).public_keys
+    statuses = await statuses_of([peer for peer in peers if peer.is_among(seated)], trust)
+    tips = (one for key in seated if key in statuses for one in statuses[key].chains if one.chain_id == own.chain_id)
+    return sum(tip.height <= own.height and tip.time_ms > own.time_ms for tip in tips) > max_faulty(len(seated))
 
 
 def _is_suspect(region: Watched) -> bool:

@@ -27,12 +27,14 @@ from coordinator.node.between.differences import (
     Cause,
     Difference,
     Settlements,
+    dropped_by_hub,
     has_market,
     market_differences,
     unbilled,
 )
 from coordinator.node.between.escrow_history import CLOCKS_MS, EscrowHistory
 from coordinator.node.between.escrow_reader import EscrowReader
+from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.region_seat import RegionSeat
 from coordinator.node.between.relay import Side
 from coordinator.node.setup.errors import ServiceError
@@ -128,6 +130,9 @@ class Reconciler:
     def _find(self) -> Iterator[Difference]:
         hub = self._hub.host.durable_state
         region = self._region.host.durable_state
+        followed = self._hub.host
+        if isinstance(followed, FollowedChain) and (followed.has_fork or followed.is_rewound):
+            yield from dropped_by_hub(hub, region)
         yield from self._settlements.differences(region, self._accepted_ms)
         if self._seat is not None and has_market(hub, region):
             yield from market_differences(hub, region)

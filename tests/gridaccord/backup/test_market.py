@@ -82,6 +82,32 @@ def test_owners_pay_for_what_flowed_although_a_region_has_lost_its_disk(tmp_path
 
 
 @simulated()
+def test_trade_goes_on_and_no_debt_is_lost_although_the_hub_has_lost_its_disk(tmp_path):
+    opens_s = opening_in(3)
+    with importing_pilot(tmp_path, opens_s) as pilot:
+        pilot.settings["chains"][0]["validators"] = ["rival"]
+        pilot.init()
+        pilot.serve("rival")
+        serve_follower(pilot, "grid")
+        for region in OWNERS:
+            pilot.gateway(region)
+        succeed("backup", pilot.home("rival"), "-o", tmp_path / "backup", "--quiet")
+        sleep_until(opens_s, 2, 2)
+        pilot.stop("rival")
+        succeed("restore", tmp_path / "backup", pilot.home("rival"), "--chain", "hub")
+        succeed("recover", pilot.home("rival"), tmp_path / "reports", "--accept-loss")
+        pilot.serve("rival")
+        sleep_until(opens_s, 5, 16)
+        assert alerts(pilot, "grid") == alerts(pilot, "rival") == []
+    hub = hub_books(durable_state(pilot.home("rival") / "chains/hub/ledger.sqlite"))
+    for region, sign in (("west", 1), ("east", -1)):
+        view = pilot.view(region)
+        income = balance(view, OWNERS[region], "EUR") - 10**12 + RegionIntervals.of(view).owed(OWNERS[region])
+        assert income / MICRO == sign * 5 * 30
+        assert hub.position(region, "EUR") / MICRO == sign * (5 * 30 + 2 * 20), "two more intervals are coupled"
+
+
+@simulated()
 def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
     """The east pays a fee of 3 EUR to the west for each interval, and loses two of these."""
     opens_s = opening_in(3)

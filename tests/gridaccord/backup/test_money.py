@@ -197,7 +197,9 @@ def test_regions_alert_if_the_hub_has_dropped_a_settlement(tmp_path):
     time.sleep(5)
     pair.stop("ann", "bob")
     run("restore", tmp_path / "backup-bob", pair.home("bob"), "--chain", "hub")
-    assert "hub: not restored: the settlements and bank payments" in pair.recover("bob", "--accept-loss").out
+    assert "ann may have later blocks of the hub" in pair.recover("bob", "--accept-loss").err
+    recovered = pair.recover("bob", "--accept-loss", "--without", "ann")
+    assert "hub: not restored: the settlements and bank payments" in recovered.out
     pair.start("bob")
     time.sleep(2 * LASTING_S)
     assert pair.logged_differences("bob") == [("settlements", 300 * EUR, "north")]
