@@ -25,6 +25,7 @@ LAST_RESTORED_INVOICE = Code(
 OLD_MACHINE_ACCEPTED = Code(
     "old-machine-accepted",
     Kind.EVENT,
-    "only the members' nodes refuse the old machine of a promoted mirror",
-    "keep it off, or let it reach the members or the new node, which stop it for good",
+    "some callers have not learnt of a promotion. The old machine confirms none of their orders",
+    "it confirms no order, and stops for good once it reaches a member or the new node",
+    is_note=True,
 )

@@ -39,6 +39,7 @@ FORKED_RUNS = (
     Run("fleet --quick", r"10,000 devices: [1-9][\d,]+ per second", "signing takes|time per device"),
     Run("saved_flows {raw_file}", "three.raw: equal: 2 of 2 branches"),
     Run("values --against HEAD --now HEAD --only own/ramp+reserve", r"\d+ values are compared with HEAD, and 0 col"),
+    Run("mirror --payments 5 --delays-ms 20", "PASS  each confirmed payment is on the mirror", "adds at most"),
     Run("consensus --sizes 4 --views 3", "PASS .*final"),
     Run("contracts --quick --fewest 60", r"600 contracts: \S+ s in 3 blocks"),
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),

@@ -29,7 +29,7 @@ NO_UPKEEP = {
         "founding": "know-what-one-validator-risks",
         "gateway": "read-meters-over-mqtt pass-on-export-and-import-limits know-what-happens-after-a-failure",
         "meters": "name-the-meters",
-        "mirror": "check-that-it-could-take-over",
+        "mirror": "what-waits-for-the-mirror check-that-it-could-take-over",
     },
     "is the market's business, and changes its results": {
         "founding": "read-your-bill",
@@ -39,7 +39,7 @@ NO_UPKEEP = {
         "pay": "pay prove-an-account-or-a-payment pay-between-regions",
     },
     "follows a disaster that has stopped a chain": {
-        "mirror": "promote-the-mirror if-the-old-machine-returns",
+        "mirror": "go-on-without-the-mirror promote-the-mirror if-the-old-machine-returns",
         "operate": "recover",
         "pay": "thaw-a-frozen-region settle-stray-money",
         "recover": "go-on-from-the-backups answer-the-commands-messages recover-a-region-with-one-validator"

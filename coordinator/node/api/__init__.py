@@ -19,6 +19,7 @@ queries          answers queries about a chain
 recent_results   the results of the latest blocks, for followers
 paid_bills       keeps a gateway with a key of its own from changing paid bills
 quorum_guard     refuses a change of seats or keys that would stop the chain
+confirming       holds back a confirmation until the mirror has the order
 submitting       queues the transactions of a call, and waits for their outcomes
 snapshots        sends a snapshot to a peer
 server           the methods of the API

@@ -1,23 +1,26 @@
-"""The work of a mirror beside following its chains: it compares itself with its node, and takes up changed files.
+"""The work of a mirror beside following its chains: it acknowledges each stored block, and takes up changed files.
 
-It also rehearses its promotion, and stands aside while `gridaccord recover` carries that out.
+It also compares itself with its node, rehearses its promotion, and stands aside while `gridaccord recover` carries
+that out.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.api.successor import LOOK_S, is_being_promoted, missing_certificate, prepared_trust
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import client_of, statuses_of
+from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.certificates import write_private
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
@@ -58,6 +61,13 @@ def mirror_lag_alerts(lag_s: float, mirror: str, remedy: str) -> Iterator[Alert]
         yield Alert(Kind.MIRROR, f"{mirror} may lack the blocks of the last {lag_s:,.0f} s: {remedy}", "lag")
 
 
+def lost_blocks(mirror: str, chains: Sequence[str]) -> str:
+    """Return the advice about a mirror that is ahead of its node. Both of them show it."""
+    problem = f"{mirror} has blocks of {', '.join(chains)} that its node has lost, and may be their last copy"
+    remedy = "stop the node, and promote the mirror with `gridaccord recover`"
+    return f"{problem}: {remedy}; if you have accepted that loss, keep the mirror's folder aside"
+
+
 class Mirror:
     """Compares the `chains` and the folder of a mirror with those of its `node`."""
 
@@ -76,6 +86,8 @@ class Mirror:
         self._awaited: tuple[float, Mapping[str, int]] | None = None
         """A time, and the node's heights at that time, which the mirror has not reached yet."""
         self._problem = ""
+        self._lacking: set[str] = set()
+        """The chains whose last block the node lacked at the last comparison."""
         self._found_obstacles = ["it has just started"]
         """The result of the last rehearsal."""
 
@@ -87,8 +99,15 @@ class Mirror:
         oldest_ms = min((chain.durable_state.header.time_ms for chain in self._chains.values()), default=0)
         return runtime().time_s() - oldest_ms / 1000
 
+    def _lost_chains(self) -> list[str]:
+        names = {chain.genesis.name for chain in self._chains.values() if chain.has_fork}
+        return sorted(names | self._lacking)
+
     def alerts(self) -> Iterator[Alert]:
         """Yield the alerts about a lag, and about files that a promotion would lack."""
+        if lost := self._lost_chains():  # Every other remedy may erase these blocks.
+            yield Alert(Kind.MIRROR, lost_blocks("this mirror", lost), "ahead")
+            return
         faults = (f"{chain.genesis.name}, {chain.fault}; {REMAKE}" for chain in self._chains.values() if chain.fault)
         remedy = self._problem or next(faults, f"see `source left` in its log; if the node erased the blocks, {REMAKE}")
         yield from mirror_lag_alerts(self.lag_s, "this mirror", remedy)
@@ -97,6 +116,8 @@ class Mirror:
 
     def readiness(self) -> pb.Readiness:
         """Return whether one command could promote this mirror now."""
+        if lost := self._lost_chains():
+            return pb.Readiness(text=lost_blocks(f"the mirror at {self._address}", lost))
         obstacles = [*self._found_obstacles]
         if outdated := self._note.outdated:
             obstacles.append(f"it lacks the node's {some_of(outdated)} ({REMAKE})")
@@ -115,11 +136,33 @@ class Mirror:
     async def run(self) -> None:
         """Work until a promotion begins."""
         async with asyncio.TaskGroup() as group:
-            tasks = group.create_task(self._keep_comparing()), group.create_task(self._keep_rehearsing())
+            work = self._keep_acknowledging(), self._keep_comparing(), self._keep_rehearsing()
+            tasks = [*map(group.create_task, work)]
             while not is_being_promoted(self._home.path):
                 await asyncio.sleep(LOOK_S)
             for task in tasks:
                 task.cancel()
+
+    async def _keep_acknowledging(self) -> None:
+        while True:
+            with suppress(ServiceError, OSError, ValueError):  # The comparison reports what is wrong.
+                async with client_of(self._node, self._trust) as client:
+                    await client.acknowledge(self._stored_blocks())
+            await asyncio.sleep(LOOK_S)
+
+    async def _stored_blocks(self) -> AsyncIterator[pb.Acknowledgement]:
+        """Yield the last block of each chain, and then each new last block as soon as it is on the disk."""
+        heights: dict[bytes, int] = {}
+        while True:
+            coming = [chain.new_block for chain in self._chains.values()]
+            for chain_id, chain in self._chains.items():
+                last = chain.durable_state.header
+                if heights.get(chain_id) != last.height:
+                    heights[chain_id] = last.height
+                    yield pb.Acknowledgement(
+                        chain_id=chain_id, height=last.height, digest=last.digest, time_ms=last.time_ms
+                    )
+            await first_of(coming, None)
 
     async def _keep_rehearsing(self) -> None:
         while True:
@@ -153,8 +196,15 @@ class Mirror:
         request = pb.MirrorRequest(
             address=self._address, lag_ms=max(0, round(1000 * self.lag_s)), digests=digests, readiness=self.readiness()
         )
+        # The node has streamed these blocks before it replies, so it can lack one only if it has lost it.
+        stored = {one.genesis.name: one.durable_state for one in self._chains.values()}
         async with client_of(self._node, self._trust) as client:
             reply: pb.MirrorReply = await client.call("CompareMirror", request)
+        self._lacking = {*reply.lacking} | {
+            name
+            for name, height in reply.heights.items()
+            if name in stored and stored[name].header.height > height and _has_one_validator(stored[name])
+        }
         self._awaited = self._awaited or (asked_s, reply.heights)
         self._note_progress()
         copied = {name: content for name, content in reply.files.items() if is_copied(name)}
@@ -169,7 +219,7 @@ class Mirror:
     def _note_progress(self) -> None:
         own = {chain.genesis.name: chain.durable_state.header.height for chain in self._chains.values()}
         has_fault = any(chain.fault for chain in self._chains.values())
-        if self._awaited and not has_fault:
+        if self._awaited and not has_fault and not self._lacking:
             asked_s, heights = self._awaited
             if all(own.get(name, 0) >= height for name, height in heights.items()):
                 self._complete_s = asked_s
@@ -186,6 +236,10 @@ class Mirror:
         changed = wanted.model_copy(update=own)
         if changed != settings:
             write_settings(self._home.path / "node.yaml", changed)
+
+
+def _has_one_validator(state: LedgerState) -> bool:
+    return len(committee(state.view, CURRENT).members) == 1
 
 
 def _install(path: Path, content: bytes) -> None:

@@ -2,8 +2,8 @@
 
 A promotion gives the mirror a validator key that the old machine has never had. Before the mirror signs anything, each
 peer notes that key, and from then on refuses every certificate without it. The old machine may thus go on with a chain
-that it validates alone, but no member takes its votes, statements or proofs. It also stops for good once it reaches
-its former mirror, or the members convince it. Safety between members does not rest on that.
+that it validates alone, but no member takes its votes, statements or proofs. It confirms no order either, because no
+mirror acknowledges its blocks. It stops for good once it reaches its former mirror, or the members convince it.
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ import grpc
 
 from coordinator.consensus.validators import max_faulty
 from coordinator.ledger.storage.files import replace_file
-from coordinator.node.api.alerts import Alert
-from coordinator.node.api.mirror import COMPARE_S, LAG_S, mirror_lag_alerts, readiness
+from coordinator.ledger.storage.store import Store
+from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.api.mirror import COMPARE_S, LAG_S, lost_blocks, mirror_lag_alerts, readiness
 from coordinator.node.api.queries import NotFound, Queries
 from coordinator.node.api.server import ledger_handler
 from coordinator.node.between.peer_keys import note_successor
@@ -49,12 +50,21 @@ _FILES_BYTES = 8 * 2**20
 _NOTICES = "replaced"
 _ASK_S = 1.0
 _ANSWER_S = 5.0
+_UNACKNOWLEDGED_S = 0.25
+"""After this time, the node asks for the mirror's last blocks. A mirror of 0.10.0 does not acknowledge them."""
 
 
 def same_member(home: Home, key: bytes, address: str) -> PeerSettings:
     """Return the organization's other machine, which has this validator key, as a peer."""
     settings = home.settings
     return PeerSettings(name=settings.name, organization=settings.organization, public_key=key.hex(), address=address)
+
+
+async def mirror_status(home: Home, first_key: bytes, trust: Trust) -> pb.StatusReply | None:
+    """Return the status of a node's mirror, or None if it has none or that is silent. Raises GridAccordError."""
+    address = read_note(home.path).address
+    statuses = await statuses_of([same_member(home, first_key, address)] if address else [], trust)
+    return statuses.get(first_key)
 
 
 class OwnMirror:
@@ -85,29 +95,63 @@ class OwnMirror:
         self._heard_s = -math.inf
         self._readiness = pb.Readiness()
         self._complete_s = runtime().monotonic_s()
+        self._refusing: set[str] = set()
+        """The organizations that have last said that they know a newer key of this node."""
+        for host in hosts.values():
+            host.mirror_copy.address = lambda: self._note.address if self._has_mirror else ""
 
     def handler(self) -> grpc.GenericRpcHandler:
-        """Return the gRPC handler of the three methods."""
-        return ledger_handler(CompareMirror=self._compare, StreamBatch=self._batch, TakeOver=self._take_over)
+        """Return the gRPC handler of the methods for mirrors."""
+        return ledger_handler(
+            CompareMirror=self._compare,
+            StreamBatch=self._batch,
+            AcknowledgeBlocks=self._take_acknowledgements,
+            TakeOver=self._take_over,
+        )
 
     def alerts(self) -> Iterator[Alert]:
-        """Yield an alert if the mirror lags, or is silent."""
-        if self._has_mirror:
-            remedy = "see `gridaccord status` there, and stop this node if that has taken over"
-            if not self._absent_peers():  # They would refuse a replaced machine.
-                remedy = f"see `gridaccord status` there, or delete {self._home.path / NOTE} to do without a mirror"
-            lag_s = runtime().monotonic_s() - self._complete_s
-            yield from mirror_lag_alerts(lag_s, f"the mirror at {self._note.address}", remedy)
+        """Yield an alert if the mirror lags, is silent, or has blocks that this node has lost."""
+        mirror = f"the mirror at {self._note.address}"
+        if lost := self._lost_chains():
+            yield Alert(Kind.MIRROR, lost_blocks(mirror, lost), "ahead")
+        elif self._has_mirror:
+            lag_s = max([runtime().monotonic_s() - self._complete_s, *self._lags_s().values()])
+            yield from mirror_lag_alerts(lag_s, mirror, self._remedy())
 
     def readiness(self) -> pb.Readiness:
         """Return whether the mirror could take over now. The text is empty if the node has no mirror."""
         mirror = f"the mirror at {self._note.address}"
         if not self._has_mirror:
             return pb.Readiness()
+        if lost := self._lost_chains():
+            return pb.Readiness(text=lost_blocks(mirror, lost))
         if runtime().monotonic_s() - self._heard_s > 3 * COMPARE_S:
-            return readiness(mirror, ["it has not called this node lately"])
+            return readiness(mirror, [f"it has not called this node lately ({self._remedy()})"])
+        if self._waiting_chains():
+            return readiness(mirror, [f"it is behind its node ({self._remedy()})"])
         unknown = pb.Readiness(text=f"{mirror} runs 0.9.0, which does not say whether it could take over")
         return self._readiness if self._readiness.text else unknown
+
+    def _lags_s(self) -> dict[str, float]:
+        return {host.genesis.name: host.mirror_copy.lag_s for host in self._hosts.values()}
+
+    def _waiting_chains(self) -> list[str]:
+        return [name for name, lag_s in self._lags_s().items() if lag_s > COMPARE_S]
+
+    def _lost_chains(self) -> list[str]:
+        """Return the chains of which only the mirror has some blocks. Other validators would bring them back."""
+        copies = {host.genesis.name: host.mirror_copy for host in self._hosts.values()}
+        return [name for name, copy in copies.items() if copy.is_ahead and copy.is_needed]
+
+    def _remedy(self) -> str:
+        """Say what to do about a mirror that lags. A replaced machine must not be told to do without it."""
+        waiting = self._waiting_chains()
+        effect = f"no order on {', '.join(waiting)} is confirmed meanwhile; " if waiting else ""
+        if self._refusing or 2 * len(self._absent_peers()) > len(self._links):
+            remedy = "and stop this node if that has taken over; to go on without it, first connect to the members"
+        else:
+            remedy = f"or stop it and delete {self._home.path / NOTE} to do without a mirror"
+        return f"{effect}see `gridaccord status` there, {remedy}"
 
     def _absent_peers(self) -> list[PeerSettings]:
         return [link.peer for link in self._links.values() if link.session is None]
@@ -130,11 +174,13 @@ class OwnMirror:
             await self._ask()
 
     async def _ask(self) -> None:
-        """Ask a silent mirror, and the peers without a stream. The first proof ends the wait for the others."""
+        """Ask a silent or late mirror, and the peers without a stream. The first proof ends the wait for the others."""
         refusing: set[str] = set()
         questions = [self._has_convincing_refusal(peer, refusing) for peer in self._absent_peers()]
-        if self._has_mirror and runtime().monotonic_s() - self._heard_s > 2 * COMPARE_S:
-            questions.append(self._has_mirror_new_key())
+        is_silent = runtime().monotonic_s() - self._heard_s > 2 * COMPARE_S
+        is_late = max(self._lags_s().values(), default=0) > _UNACKNOWLEDGED_S
+        if self._has_mirror and (is_silent or is_late):
+            questions.append(self.look())
         tasks = [*map(asyncio.create_task, questions)]
         try:
             for is_replaced in asyncio.as_completed(tasks):
@@ -142,13 +188,40 @@ class OwnMirror:
                     for folder in note_folders(self._home.path):
                         write_note(folder, replace(self._note, is_promoted=True))
                     check_not_replaced(self._home.path)
+            self._refusing = refusing
         finally:
             for task in tasks:
                 task.cancel()
 
-    async def _has_mirror_new_key(self) -> bool:
-        statuses = await statuses_of([same_member(self._home, self._keys[0], self._note.address)], self._trust)
-        return any(status.public_key not in self._keys for status in statuses.values())
+    async def look(self) -> bool:
+        """Ask the mirror for its last blocks of the open chains, and return whether it has taken over."""
+        status = await mirror_status(self._home, self._keys[0], self._trust)
+        if status is not None and status.public_key == self._keys[-1]:
+            for chain in status.chains:
+                if chain.followed:
+                    block = pb.Acknowledgement(
+                        chain_id=chain.chain_id, height=chain.height, digest=chain.tip, time_ms=chain.time_ms
+                    )
+                    await self._note_block(block)
+        return status is not None and status.public_key not in self._keys
+
+    async def _take_acknowledgements(self, acknowledgements: AsyncIterator[pb.Acknowledgement], context: Any) -> None:
+        """The caller is checked for each block, because a stream can outlast its certificate."""
+        async for block in acknowledgements:
+            await self._check_caller(context)
+            await self._note_block(block)
+
+    async def _note_block(self, block: pb.Acknowledgement) -> None:
+        """Count the mirror's last block only if this node has the same one. A digest covers all earlier blocks."""
+        host = self._hosts.get(block.chain_id)
+        if host is None or not host.is_sole_validator:
+            return
+        own = host.durable_state.header
+        if block.height < own.height:
+            (own,) = await self._readers[block.chain_id].read(Store.headers, block.height, 1)
+        # A mirror that is further behind than the node's oldest block proves nothing.
+        if own.height <= block.height:
+            host.mirror_copy.acknowledge(block, is_in_ledger=(own.height, own.digest) == (block.height, block.digest))
 
     async def _has_convincing_refusal(self, peer: PeerSettings, refusing: set[str]) -> bool:
         """Ask a peer. `refusing` collects the organizations that say that they know a newer key of this node."""
@@ -170,7 +243,12 @@ class OwnMirror:
         return path.read_bytes() if path.exists() else b""
 
     async def _check_caller(self, context: Any) -> None:
-        if self._gate.authenticate(context.auth_context()).public_key != self._keys[-1]:
+        try:
+            caller = self._gate.authenticate(context.auth_context())
+        except PeerRefused as refusal:
+            await context.abort(grpc.StatusCode.UNAUTHENTICATED, str(refusal))
+            raise
+        if caller.public_key != self._keys[-1]:
             reason = f"only a mirror with this node's newest validator key may call this; after a rotation, {REMAKE}"
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
 
@@ -189,6 +267,7 @@ class OwnMirror:
         reply = pb.MirrorReply(
             heights={host.genesis.name: host.durable_state.header.height for host in self._hosts.values()},
             settings=self._home.settings.model_dump_json(),
+            lacking=self._lost_chains(),
         )
         await asyncio.to_thread(self._add_files, request.digests, reply)
         return reply

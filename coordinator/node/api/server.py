@@ -14,6 +14,8 @@ from cachetools import FIFOCache
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, StoreError, TryAgain
+from coordinator.ledger.formats.block import decode_block, decode_payload
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of, protocol
 from coordinator.ledger.machine.versions import is_too_old
@@ -21,6 +23,7 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.advice import Advice
 from coordinator.node.api.alerts import Kind
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.confirming import READ_PATIENCE_S, admit_order, confirm, confirm_state
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries, stored_block
 from coordinator.node.api.recent_results import RecentResults
@@ -249,6 +252,7 @@ class LedgerService:
                 Store.explain_absence, f"there is no settlement {request.height}/{request.index}"
             )
             await context.abort(grpc.StatusCode.NOT_FOUND, reason)
+        await confirm(host, host.writer.store.state.header.height, context)
         return reply
 
     async def block(self, request: pb.BlockRequest, context: Any) -> Any:
@@ -263,7 +267,23 @@ class LedgerService:
 
     async def transaction(self, request: pb.TransactionRequest, context: Any) -> Any:
         """Return the receipt of a final transaction with its proof."""
-        return await self._read(request.chain_id, context, "transaction", request.digest)
+        proof = await self._read(request.chain_id, context, "transaction", request.digest)
+        host = self._hosts[request.chain_id]
+        receipt = Receipt.decode(proof.receipt)
+        if not host.mirror_copy.has(receipt.height):
+            reply = await self._read(request.chain_id, context, "streamed_block", receipt.height)
+            if host.mirror_copy.is_order(decode_payload(decode_block(reply.block).payload)[receipt.place].transaction):
+                await confirm(host, receipt.height, context)
+        return proof
+
+    async def await_mirror(self, request: pb.AwaitMirrorRequest, context: Any) -> pb.AwaitMirrorReply:
+        """Reply once the mirror has all orders so far, or once the chain takes new ones."""
+        host = await self._host(request.chain_id, context)
+        if request.before_order:
+            await admit_order(host, context, READ_PATIENCE_S)
+        else:
+            await confirm_state(host, context)
+        return pb.AwaitMirrorReply()
 
     async def participant(self, request: pb.ParticipantRequest, context: Any) -> Any:
         """Return a participant's key and next sequence number."""
@@ -276,7 +296,9 @@ class LedgerService:
     async def account(self, request: pb.AccountRequest, context: Any) -> Any:
         """Return an account with its proof."""
         await self._private(request.chain_id, context, request.owner)
-        return await self._read(request.chain_id, context, "account", request.owner, request.asset)
+        proof = await self._read(request.chain_id, context, "account", request.owner, request.asset)
+        await confirm_state(self._hosts[request.chain_id], context)
+        return proof
 
     async def entries(self, request: pb.EntriesRequest, context: Any) -> Any:
         """Return a page of the state's entries."""
@@ -433,6 +455,7 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
         "ProveHistory": ledger.history,
         "GetCheckpoint": ledger.checkpoint,
         "GetSettlement": ledger.settlement,
+        "AwaitMirror": ledger.await_mirror,
     }
     methods = {name: _method(name, behavior, grpc.unary_unary_rpc_method_handler) for name, behavior in unary.items()}
     methods["Submit" + IN_PARTS] = methods["Submit"]
@@ -447,10 +470,15 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
 
 
 def ledger_handler(**behaviors: Callable[..., Any]) -> grpc.GenericRpcHandler:
-    """Return the handler of further methods of the service Ledger, each of which takes one request."""
+    """Return the handler of further methods of the service Ledger."""
     described = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name
-    makers = {False: grpc.unary_unary_rpc_method_handler, True: grpc.unary_stream_rpc_method_handler}
-    methods = {name: _method(name, call, makers[described[name].server_streaming]) for name, call in behaviors.items()}
+    makers = (
+        grpc.unary_unary_rpc_method_handler,
+        grpc.unary_stream_rpc_method_handler,
+        grpc.stream_stream_rpc_method_handler,
+    )
+    streams = {name: described[name].server_streaming + described[name].client_streaming for name in behaviors}
+    methods = {name: _method(name, call, makers[streams[name]]) for name, call in behaviors.items()}
     methods |= {name + IN_PARTS: methods[name] for name in behaviors if name + IN_PARTS in described}
     return grpc.method_handlers_generic_handler(LEDGER_SERVICE, methods)
 

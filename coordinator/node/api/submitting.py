@@ -16,6 +16,7 @@ from coordinator.ledger.formats.transaction import Transaction, decode_transacti
 from coordinator.ledger.machine.handlers import READINGS, VERSION
 from coordinator.ledger.machine.registry import registered_key
 from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.node.api.confirming import ORDER_PATIENCE_S, admit_order, confirm
 from coordinator.node.api.quorum_guard import Connected, check_quorum
 from coordinator.node.between.own_transactions import outcome_of
 from coordinator.node.chain.host import ChainHost
@@ -43,6 +44,8 @@ async def submit_all(
             try:
                 transaction = decode_transaction(data).transaction
                 _check_client_transaction(host, transaction)
+                if host.mirror_copy.is_order(transaction):
+                    await admit_order(host, context)
                 if connected is not None:
                     await check_quorum(host, transaction, connected)
                 digest = host.submit(data)
@@ -68,6 +71,8 @@ async def submit_all(
                     reason = f"the key of {transaction.signer} has been replaced"
                 await context.abort(grpc.StatusCode.UNAVAILABLE, f"{place}{reason}; sign it again")
                 raise ServiceError(reason)
+            if host.mirror_copy.is_order(transaction):
+                await confirm(host, outcome.height, context, ORDER_PATIENCE_S)
             replies.append(reply_of(outcome))
     return replies
 

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from coordinator.escrow.ledger.finalized import hub_books, member_module, region_books
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, GROUP_BOUNDARY
 from coordinator.escrow.ledger.missing import Item, Kind, check_agreement, missing
+from coordinator.escrow.protocol.types import Kind as SettlementKind
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import LedgerState, Module
@@ -24,6 +25,7 @@ from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.between.turns import Absent, Moment, Turns
 from coordinator.node.chain.final_chain import FinalChain
+from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
@@ -56,6 +58,10 @@ class Side:
     def state_root(self) -> bytes:
         """The root of the chain's last stored state. Most empty blocks leave it as it is."""
         return self.host.durable_state.header.state_root
+
+    async def is_mirrored(self) -> bool:
+        """Wait briefly until the node's mirror has the chain's last block, if it must. Return whether it has."""
+        return not isinstance(self.host, ChainHost) or await self.host.mirror_copy.keeps_up()
 
 
 class Relay:
@@ -136,7 +142,8 @@ class Relay:
 
     async def carry(self, item: Item, target: Side) -> None:
         """Prove an item and submit it to its target."""
-        content = await self._prove(item, target)
+        is_held = self._votes_on_payment(item) and not await self._region.is_mirrored()
+        content = None if is_held else await self._prove(item, target)
         if content is None:
             self._turns.postpone(item, runtime().monotonic_s() + _UNPROVABLE_S)
             return
@@ -155,6 +162,16 @@ class Relay:
             return
         receipt = outcome.receipt
         self._log.info("relayed", item=str(item), height=outcome.height, code=receipt.code, detail=receipt.detail)
+
+    def _votes_on_payment(self, item: Item) -> bool:
+        """Return whether an item must wait for the mirror, because it lets the hub commit a payment.
+
+        Trade needs the votes on nettings. A promoted mirror applies the nettings that it lacks again.
+        """
+        if item.kind is not Kind.VERDICT or item.sid is None:
+            return False
+        record = hub_books(self._hub.host.durable_state).record(item.sid)
+        return record is not None and record.opening.open.kind is SettlementKind.PAYMENT
 
     async def _prove(self, item: Item, target: Side) -> bytes | None:
         """Return the proof of an item, or None if the source chain cannot yet prove it to the target chain."""

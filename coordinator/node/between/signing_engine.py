@@ -15,7 +15,7 @@ from dataclasses import asdict
 from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import Topic
+from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.node.between.mailbox import Mailbox
@@ -178,6 +178,10 @@ class SigningEngine(ABC):
             return
         self._under_way.add(key)
         try:
+            # Shipments carry payments, and confirm those that have arrived. Dispatch does not need them.
+            source = self._targets[statement.chain_id, statement.chain_id]
+            if statement.topic.step is Step.SHIPMENTS and side is not source and not await source.is_mirrored():
+                return
             outcome = await side.own.submit(STATEMENT, statement.encode())
             if outcome.receipt.code not in (DONE, *_TOO_LATE):
                 code, detail = outcome.receipt.code, outcome.receipt.detail

@@ -13,6 +13,7 @@ accusations   faults of peers, and the evidence for them
 attendance    which peers vote, and what their clocks show
 clock_check   compares the clock with those of the peers, before a sole validator makes a block
 ledger_watch  notices that the ledger file is deleted, replaced or damaged
+mirror_copy   knows how much of the chain the mirror has, so that confirmations can wait for it
 serve_store   sends stored headers to peers that are catching up
 host          connects the consensus core to all of the above
 invoicing     confirms the energy of the invoices that a supplier has asked for

@@ -76,6 +76,7 @@ from coordinator.node.chain.commits import Commits
 from coordinator.node.chain.deliveries import Deliveries
 from coordinator.node.chain.execution import Execution, Payloads
 from coordinator.node.chain.intake import Intake
+from coordinator.node.chain.mirror_copy import MirrorCopy
 from coordinator.node.chain.old_blocks import EffectQueue
 from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.writer import Writer
@@ -198,7 +199,8 @@ class ChainHost:
         self._wake_up: asyncio.TimerHandle | None = None
         self.on_submission: list[Callable[[SignedTransaction], None]] = []
         """Called with each transaction that this node takes from a client, or makes itself."""
-        self.followers: list[Callable[[Sequence[Finalized]], None]] = []
+        self.mirror_copy = MirrorCopy(self)
+        self.followers: list[Callable[[Sequence[Finalized]], None]] = [self.mirror_copy.follow]
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
         """State after the last durable block."""

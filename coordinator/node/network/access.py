@@ -44,6 +44,7 @@ _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (SUBMIT_READINGS, (Role.GATEWAY,)),
     (LEDGER + "StreamSnapshot", (Role.VALIDATOR,)),
     (LEDGER + "SubmitForNode", (Role.VALIDATOR,)),
+    (LEDGER + "AcknowledgeBlocks", (Role.VALIDATOR,)),
     *((LEDGER + method, (Role.VALIDATOR,)) for method in ("CompareMirror", "StreamBatch", "TakeOver")),
     *((LEDGER + method, (Role.GATEWAY,)) for method in ("StreamExcerpt", "ListReadings", "ReportAlerts")),
     (SUBMIT, (Role.VALIDATOR, Role.COORDINATOR, Role.GATEWAY)),

@@ -219,6 +219,24 @@ class Client:
         finally:
             call.cancel()
 
+    async def acknowledge(self, acknowledgements: AsyncIterator[pb.Acknowledgement]) -> None:
+        """Send a mirror's acknowledgements as they come, until the node ends the stream. Raises CallFailed."""
+        codecs = pb.Acknowledgement.SerializeToString, pb.AcknowledgementReply.FromString
+        call = self._current_channel().stream_stream(access.LEDGER + "AcknowledgeBlocks", *codecs)()
+
+        async def send() -> None:
+            async for acknowledgement in acknowledgements:
+                await call.write(acknowledgement)
+
+        sending = asyncio.create_task(send())
+        try:
+            with self._reporting_failures():
+                await call.read()
+        finally:
+            sending.cancel()
+            call.cancel()
+            await asyncio.gather(sending, return_exceptions=True)
+
     @contextmanager
     def _reporting_failures(self) -> Iterator[None]:
         """Turn the errors of gRPC into CallFailed."""

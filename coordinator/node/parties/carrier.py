@@ -74,6 +74,21 @@ def prove_letter(store: Store, key: bytes, known_epoch: int) -> ProvenEntry:
     return ProvenEntry(boundaries, header.encode(), certificate.encode(), value, state.tree.prove(key))
 
 
+async def may_leave(host: ChainHost, proof: ProvenEntry) -> bool:
+    """Wait briefly until the node's mirror has a letter. Return whether the letter may go to the other chain.
+
+    Dispatch needs the letters, so they go on while the mirror is off. The exception is a letter with a payment that
+    was ordered on this chain, as long as the mirror lacks an order.
+    """
+    copy = host.mirror_copy
+    if await copy.keeps_up() or copy.has(copy.order_height) or proof.value is None:
+        return True
+    letter = Letter.decode(proof.value)
+    is_to_parent = letter.parent_chain_id != host.genesis.chain_id
+    ordered = (one for one in letter.shipments.shipments if one.route.payer and not one.route.origin)
+    return not any(is_to_parent or one.region == host.genesis.name for one in ordered)
+
+
 def is_news(host: ChainHost, handler: Callable[[Context, bytes], object], content: bytes) -> bool:
     """Let `handler` open a letter on a chain's last state. Return False if it has been read. Raises PeerRefused.
 
@@ -200,6 +215,9 @@ class Carrier:
                 proof = await self._reader.read(prove_letter, LETTER_TO_PARENT, known_epoch)
             except InvalidProof:
                 await new_block.wait()
+                continue
+            if not await may_leave(self._host, proof):
+                await asyncio.sleep(runtime().pause_s(_FIRST_PAUSE_S))
                 continue
             request = pb.LetterRequest(
                 chain_id=letter.parent_chain_id, content=FromFeeder(letter.feeder, proof).encode()

@@ -22,12 +22,13 @@ from coordinator.interval.chain.region.feeder_books import feeder_mail, feeder_o
 from coordinator.interval.chain.region.letters import FEEDER_LETTER, FromFeeder, open_feeder_letter
 from coordinator.interval.statements.letters import Letter
 from coordinator.ledger.errors import InvalidTransaction
+from coordinator.node.api.confirming import not_confirmed
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Bucket, Malformed, tolerant
-from coordinator.node.parties.carrier import Awaited, is_news, prove_letter
+from coordinator.node.parties.carrier import Awaited, is_news, may_leave, prove_letter
 from coordinator.node.parties.requests import checked_request
 from coordinator.node.parties.service import REQUEST_BYTES_MAX, count_call, refusing
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
@@ -124,6 +125,8 @@ class LetterService:
             if not _has_letter(host, awaited):
                 return pb.LetterReply()
             proof = await self._readers[request.chain_id].read(prove_letter, letter_to_feeder(name), awaited.epoch)
+            if not await may_leave(host, proof):
+                raise ServiceError(not_confirmed(host))
             return pb.LetterReply(letter=proof.encode())
 
 

@@ -22,6 +22,7 @@ from coordinator.ledger.machine.approvals import APPROVERS
 from coordinator.ledger.machine.state import ACCEPT, LedgerState
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, proof_of_receipt
+from coordinator.node.api.confirming import confirm_state
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, LedgerService
 from coordinator.node.chain.host import ChainHost
@@ -102,6 +103,7 @@ class PartyService:
             state = self._states.get((request.chain_id, page.height)) if page.height else host.durable_state
             if state is None:
                 raise ServiceError(f"this node no longer has the state at height {page.height}; read again")
+            await confirm_state(host, context)
             async with self._reading:
                 proof, following = await self._readers[request.chain_id].read(make_page, state, party, page)
             if following is not None:

@@ -34,10 +34,12 @@ from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.files import lock_file, replace_file
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.network.client import Client
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, ConsortiumChain, create_consortium, unfinished
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import Organization
+from coordinator.node.setup.mirror_files import read_note
 from coordinator.node.setup.trading import check_trading
 from gridaccord.billing.invoices.scratch import ScratchCalls, scratch_view
 from gridaccord.billing.invoices.tariffs import TARIFFS
@@ -137,6 +139,7 @@ class Ledger:
         """Wait until the validators have issued the invoices that were asked for, or the request has lapsed."""
         while self.books.open_run(max(self.last_block()[1], int(time.time() * 1000) - 60_000)):
             await asyncio.sleep(_POLL_S)
+        await await_mirror(self.home, self.calls.genesis.name)
 
 
 def is_invoice_folder(folder: Path) -> bool:
@@ -239,9 +242,10 @@ async def _ready(ledger: Ledger, after_number: int) -> Ledger:
 
 
 def _is_alone(folder: Path) -> bool:
-    """Return whether the folder's own validator is the only one, and does not run as a node."""
+    """Return whether the folder's own validator is the only one, has no mirror, and does not run as a node."""
     path = ledger_path(folder)
-    if (folder / ELSEWHERE).exists() or Home(place_of(folder)[0]).settings.peers:
+    home = place_of(folder)[0]
+    if (folder / ELSEWHERE).exists() or Home(home).settings.peers or read_note(home).address:
         return False
     return not is_served(folder) and (not path.exists() or has_one_validator(path))
 

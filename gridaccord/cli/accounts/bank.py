@@ -22,6 +22,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import CENT_MICRO, MICRO
 from coordinator.node.api.member_alerts import dispute_alerts
 from coordinator.node.network.client import Client
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -87,6 +88,8 @@ def statement(
     chains = _chains(home)
     days = [None if day is None else day.date() for day in (first, end)]
     statements = [read_statement(file, *days) for file in ([_named(chains, chain)] if chain else chains.values())]
+    for part in statements:
+        asyncio.run(await_mirror(home, part.chain))
     disputes = [alert.text for file in chains.values() for alert in dispute_alerts(file.path.parent)]
     if as_json:
         echo(json_text({"statements": [asdict(part) for part in statements], "disputes": disputes}, indent=2))

@@ -57,6 +57,7 @@ from coordinator.ledger.machine.state import ACCEPT, PROPOSE
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -562,7 +563,10 @@ def _read(path: Path, chain: str, address: str, last: int = 0) -> View:
     if remote := remote_region(path, chain, address):
         return read_excerpt(remote, last, needs_market=False).view
     home = Home(path)
-    return view_of(home, _chain(home, chain))
+    name = _chain(home, chain)
+    view = view_of(home, name)
+    asyncio.run(await_mirror(path, name))
+    return view
 
 
 def _chain(home: Home, chain: str) -> str:

@@ -28,6 +28,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.proving import verify_receipt
 from coordinator.node.between.paying import Payment, hub_of, is_done, payment, refusal, settlements_in, sign_payment
 from coordinator.node.network.client import Client
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes
@@ -103,6 +104,8 @@ def pay(
             await _remit(client, opened, wanted, key, wait=wait, as_json=as_json)
             return
         hub = hub_of(opened, source)
+        # Without its mirror, the region would not vote, and the payment would fail only at its deadline.
+        await await_mirror(home, source, before_order=True)
         digest = await _open(client, opened, hub, wanted, key)
         try:
             (sid,) = await _settlements(client, hub, digest)

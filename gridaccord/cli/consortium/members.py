@@ -6,6 +6,7 @@ change when a quorum has signalled it.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -30,6 +31,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.tokens import PROBED_BYTES, Token, TokenSigner
 from coordinator.market.offers import MICRO
 from coordinator.node.network.client import Client
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.setup.dismissed import forget_dismissal, note_dismissal
 from coordinator.node.setup.feeder_cards import FeederRequest, is_request
 from coordinator.node.setup.founding.codes import TOO_FEW_VALIDATORS
@@ -214,6 +216,7 @@ def _signal_until(
     if not is_agreed(view_of(opened, chain)):
         with_client(home, address, "gateway", partial(carry_out, chain=chain, kind=SIGNAL, content=change.encode()))
     view = view_of(opened, chain)
+    asyncio.run(await_mirror(home, chain))
     echo(printable(f"{chain}: {outcome}") if is_agreed(view) else _waiting_for_quorum(view, chain))
 
 

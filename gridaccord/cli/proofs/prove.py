@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import Annotated
 
@@ -11,6 +12,7 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import ProofFile
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import ALL_INTERVALS
 from gridaccord.cli.accounts.party import read_excerpt
 from gridaccord.cli.consortium.remote import remote_region
@@ -78,7 +80,9 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str, address: str) 
         raise ConfigurationError(f"several chains can prove this ({', '.join(found)}); choose one with --chain")
     if not found:
         raise InvalidProof("; ".join(reasons) or f"no chain in {home} has a {kind}")
-    return next(iter(found.values()))
+    ((name, proof),) = found.items()
+    asyncio.run(await_mirror(home, name))
+    return proof
 
 
 def verify(

@@ -86,6 +86,34 @@ class MirrorRequest(_message.Message):
     readiness: Readiness
     def __init__(self, address: _Optional[str] = ..., lag_ms: _Optional[int] = ..., digests: _Optional[_Mapping[str, bytes]] = ..., readiness: _Optional[_Union[Readiness, _Mapping]] = ...) -> None: ...
 
+class Acknowledgement(_message.Message):
+    __slots__ = ("chain_id", "height", "digest", "time_ms")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    height: int
+    digest: bytes
+    time_ms: int
+    def __init__(self, chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ms: _Optional[int] = ...) -> None: ...
+
+class AcknowledgementReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class AwaitMirrorRequest(_message.Message):
+    __slots__ = ("chain_id", "before_order")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_ORDER_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    before_order: bool
+    def __init__(self, chain_id: _Optional[bytes] = ..., before_order: _Optional[bool] = ...) -> None: ...
+
+class AwaitMirrorReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class Readiness(_message.Message):
     __slots__ = ("is_ready", "text")
     IS_READY_FIELD_NUMBER: _ClassVar[int]
@@ -95,7 +123,7 @@ class Readiness(_message.Message):
     def __init__(self, is_ready: _Optional[bool] = ..., text: _Optional[str] = ...) -> None: ...
 
 class MirrorReply(_message.Message):
-    __slots__ = ("heights", "settings", "differing", "files")
+    __slots__ = ("heights", "settings", "differing", "files", "lacking")
     class HeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -114,11 +142,13 @@ class MirrorReply(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     DIFFERING_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
+    LACKING_FIELD_NUMBER: _ClassVar[int]
     heights: _containers.ScalarMap[str, int]
     settings: str
     differing: _containers.RepeatedScalarFieldContainer[str]
     files: _containers.ScalarMap[str, bytes]
-    def __init__(self, heights: _Optional[_Mapping[str, int]] = ..., settings: _Optional[str] = ..., differing: _Optional[_Iterable[str]] = ..., files: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+    lacking: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, heights: _Optional[_Mapping[str, int]] = ..., settings: _Optional[str] = ..., differing: _Optional[_Iterable[str]] = ..., files: _Optional[_Mapping[str, bytes]] = ..., lacking: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TakeOverRequest(_message.Message):
     __slots__ = ("address", "notice")

@@ -150,7 +150,7 @@ def test_a_mirror_has_everything_and_nobody_accepts_the_old_machine(city, monkey
     promoted = gridaccord(*promote, "--json")
     assert (promoted.code, "promoted with a new key" in promoted.out) == (0, True)
     assert raised("old-machine-accepted", json.loads(promoted.out)["diagnostics"]).subjects == ("127.0.0.1:7132",)
-    assert "gateways that have not reached this machine; keep it off" in raised("old-machine-accepted", promoted.err)
+    assert "gateways that have not reached this machine; it confirms no" in raised("old-machine-accepted", promoted.err)
     assert len(load_ring(Path("mirror/keys/validator.key")).signers) == 2
 
     # The old machine ignores all refusals, as one of 0.9.0 does, and goes on with its own history. No member listens.

@@ -8,6 +8,7 @@ import grpc
 import pytest
 
 from coordinator.node.api.server import LedgerService
+from coordinator.node.chain.mirror_copy import MirrorCopy
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.interval.test_interval_region import region
 
@@ -43,6 +44,9 @@ def ask(method, request, organization, key_of=None):
     """Call Alice's node, which names Bob as a reader. Return its answer, or its reason for refusing."""
     settings = SimpleNamespace(organization="alice", chains=[SimpleNamespace(name=CHAIN.name, readers=("bob",))])
     host = SimpleNamespace(genesis=CHAIN.genesis, durable_state=CHAIN.state, is_region=True, followers=[])
+    host.loss = ""
+    host.is_sole_validator = False
+    host.mirror_copy = MirrorCopy(host)
     hosts = {CHAIN.chain_id: host}
     queries = {CHAIN.chain_id: SimpleNamespace(submit=answered, keep_latest=None, **{method: None})}
     service = LedgerService(settings, b"", hosts, {}, queries, {}, {}, SimpleNamespace(links={}), list, lambda one: one)
