@@ -44,7 +44,13 @@ TYPED_CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "departure": Departure,
 }
 """The changes whose content an operator types."""
-_FORMS = {**TYPED_CHANGES, "feeder": NewFeeder, "terms": MarketTerms, "ties": NewEnds, "sites": NewSites}
+_FORMS: Mapping[str, type[Message] | type[Record]] = {
+    **TYPED_CHANGES,
+    "feeder": NewFeeder,
+    "terms": MarketTerms,
+    "ties": NewEnds,
+    "sites": NewSites,
+}
 _MONEY = frozenset(("unopened_penalty", "imbalance_spread", "suspension_price", "collateral", "limit", "limits"))
 
 

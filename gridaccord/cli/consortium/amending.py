@@ -12,7 +12,7 @@ import typer
 from coordinator.interval.chain.region.books import NEW_ENDS
 from coordinator.interval.chain.region.sites import NEW_SITES
 from coordinator.interval.chain.terms import TERMS
-from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
+from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.network.client import Client
 from coordinator.node.setup.founding.amendment import Amendment
@@ -21,13 +21,12 @@ from coordinator.node.setup.founding.folders import add_terms, amend_settings, c
 from coordinator.node.setup.founding.running import Views
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import validator_of
-from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
+from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, register_keys, view_of, with_client
 from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import printable, utc_text
-from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.dc import UNLIMITED_W
 from topology.units import W_PER_MW
 
@@ -92,13 +91,10 @@ def _seats(amendment: Amendment, views: Views, me: str) -> list[str]:
 
 async def _signal(client: Client, home: Home, amendment: Amendment, seats: list[str]) -> None:
     hub = view_of(home, amendment.hub.name)
+    keys = {name: key for member in amendment.charter.members for name, key in member.keys.items()}
     for chain in (name for name in seats if name not in amendment.joining):
         view = view_of(home, chain)
-        for name, (key, proof) in (entry for member in amendment.charter.members for entry in member.keys.items()):
-            if participant_of(view, name) is None:
-                new = pb.NewParticipant(participant=name, public_key=key, possession=proof).SerializeToString()
-                # Another member may register the same key at the same time.
-                await carry_out(client, home, chain, "register_participant", new, "name_taken")
+        await register_keys(client, home, chain, keys)
         if ends := amendment.new_ends(chain, view):
             await carry_out(client, home, chain, SIGNAL, Change(NEW_ENDS, ends.encode()).encode())
         if sites := amendment.new_sites(chain, view, hub):

@@ -60,6 +60,7 @@ from gridaccord.cli.consortium.serve import (
     chain_of,
     check_bus,
     implied_asset,
+    register_keys,
     view_of,
     with_client,
 )
@@ -408,11 +409,9 @@ async def _register(client: Client, home: Home, chain: str, new: Member, *, forc
     for name, (public_key, proof) in new.keys.items():
         message = pb.NewParticipant(participant=name, public_key=public_key, possession=proof)
         known = registry.participant_of(view, name)
-        if known is None:
-            # Another member may register the same key at the same time.
-            await carry_out(client, home, chain, "register_participant", message.SerializeToString(), "name_taken")
-        elif known.public_key != public_key:
+        if known is not None and known.public_key != public_key:
             replaced.append(message)
+    await register_keys(client, home, chain, new.keys)
     if replaced:
         echo(f"{chain}: this replaces the current keys of {new.name}")
         await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced), force=force)

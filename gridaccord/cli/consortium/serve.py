@@ -19,9 +19,10 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import SealedOffers, with_salt
-from coordinator.ledger.machine.approvals import APPROVERS, control_of
+from coordinator.ledger.machine.approvals import APPROVERS, NEEDS_APPROVAL, control_of
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.order_keys import DUPLICATE, DUPLICATE_DETAIL
+from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.files import require_posix
 from coordinator.ledger.storage.keys import load_key
@@ -39,6 +40,7 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import printable, suggestion, utc_text
 from protos.gridaccord.v1 import service_pb2 as pb
+from protos.gridaccord.v1.ledger_pb2 import NewParticipant
 
 if TYPE_CHECKING:
     from coordinator.node.network.client import Client
@@ -249,6 +251,30 @@ async def carry_out(
     reply = await submit_once(client, home, home.genesis(chain), kind, content, force=force)
     if reply.code not in ("", harmless):
         raise CallFailed(f"chain {chain} refused the transaction of kind {kind}: {reply.code}: {reply.detail}")
+
+
+async def register_keys(client: Client, home: Home, chain: str, keys: Mapping[str, tuple[bytes, bytes]]) -> None:
+    """Register those participants that a chain lacks. `keys` has each one's key and proof. Raises CallFailed.
+
+    An order that waits does not stop the others, so that the approvers find all orders at once.
+    """
+    with open_view(home.chain_folder(chain) / LEDGER) as view:
+        names = [name for name in keys if participant_of(view, name) is None]
+    refusals = []
+    for name in names:
+        key, proof = keys[name]
+        new = NewParticipant(participant=name, public_key=key, possession=proof).SerializeToString()
+        try:
+            # Another member may register the same key at the same time.
+            await carry_out(client, home, chain, "register_participant", new, "name_taken")
+        except CallFailed as error:
+            if NEEDS_APPROVAL not in str(error):
+                raise
+            refusals.append(error)
+    if len(refusals) > 1:
+        raise CallFailed(f"{refusals[0]}; `gridaccord contract list` shows all {len(refusals)} orders")
+    if refusals:
+        raise refusals[0]
 
 
 def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:

@@ -3,6 +3,7 @@
 import json
 import shutil
 import time
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -34,11 +35,11 @@ def union(tmp_path):
 
 
 def approve(union):
-    """Let both approvers sign the only order, and return its text."""
-    (order,) = union.status("beta")["orders"]
-    for name in PEOPLE:
+    """Let both approvers sign all orders, and return their texts."""
+    orders = union.status("beta")["orders"]
+    for name, order in product(PEOPLE, orders):
         union.succeed("contract", "accept", name, order["id"])
-    return order["text"]
+    return "; ".join(order["text"] for order in orders)
 
 
 def test_one_key_registers_nobody_and_changes_no_rule(union):
@@ -55,7 +56,7 @@ def test_one_key_registers_nobody_and_changes_no_rule(union):
 def test_an_admission_goes_on_after_each_approval(union):
     union.succeed("member", "keys", "epsilon", "--address", "127.0.0.1:7135")
     admit = ("member", "admit", "beta", "epsilon/member.yaml", *VALLEY, "--force")
-    for text in ("participant epsilon", "participant epsilon", "validators beta-validator, epsilon-validator"):
+    for text in ("participant epsilon-validator", "validators beta-validator, epsilon-validator"):
         assert "needs_approval" in union.run(*admit).err
         assert text in approve(union)
     assert "valley: a quorum agrees" in union.succeed(*admit).out

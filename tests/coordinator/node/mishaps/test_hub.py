@@ -10,6 +10,7 @@ import pytest
 from coordinator.ledger.formats.block import Block, decode_block
 from coordinator.node.api import server
 from tests.coordinator.node.mishaps.story import START_EUR, union_in
+from tests.gridaccord.backup.test_recovery import agree
 
 pytestmark = pytest.mark.slow
 HUB = ("--address", "127.0.0.1:7133")
@@ -113,3 +114,21 @@ def test_a_region_that_gives_the_blocks_up_follows_the_hub_and_names_the_lost_pa
         assert "that the hub lacks" in alert
         assert "7,000.00 EUR too little" in alert
         assert union.pay("beta", 11, *HUB).code == 0
+
+
+def test_two_validators_that_have_both_lost_their_disks_get_the_blocks_back(tmp_path):
+    seats = ("gamma", "delta")
+    with union_in(tmp_path) as union:
+        union.found(hub=seats)
+        for name in seats:
+            union.succeed("backup", name, "-o", f"nightly-{name}")
+        assert union.pay("beta", 7000, *HUB).code == 0
+        union.kill(*seats)
+        for name in seats:
+            shutil.rmtree(name)
+            union.succeed("restore", f"nightly-{name}", name)
+        agree(seats, "reports", "--accept-loss")
+        union.start(*seats)
+        union.succeed("status", "gamma", "--wait")
+        assert union.pay("beta", 11, *HUB).code == 0
+        check_paid(union, 7011)
