@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.node.api.mirror import Mirror
 from coordinator.node.api.own_mirror import OwnMirror
-from tests.coordinator.node.mishaps.story import MIRROR_ADDRESS, START_EUR, union_in
+from tests.coordinator.node.mishaps.story import MEMBERS, MIRROR_ADDRESS, START_EUR, union_in
 
 pytestmark = pytest.mark.slow
 
@@ -185,3 +185,22 @@ def test_a_new_validator_key_needs_no_mirror(union):
     shutil.rmtree("second")
     union.make_mirror()
     assert union.transfer("beta", 3000).code == 0
+
+
+def test_the_only_validator_of_a_hub_pays_once_across_a_promotion(tmp_path):
+    """The regions act on the hub's blocks at once, so the promoted mirror must get those from them."""
+    with union_in(tmp_path) as union:
+        union.found(hub=["beta"], valley=MEMBERS)
+        union.make_mirror()
+        assert union.pay("beta", 500).code == 0
+        union.kill("mirror")
+        unconfirmed = union.pay("beta", 7000, "--key", "invoice-14")
+        assert (unconfirmed.code, "not confirmed, because the mirror" in unconfirmed.err) == (1, True)
+        assert union.balance_eur("alpha", "alpha", "coast") == 7500
+        union.kill("beta")
+        union.start("mirror")
+        time.sleep(5)
+        union.promote()
+        assert union.pay("mirror", 7000, "--key", "invoice-14").code == 0
+        assert union.balance_eur("alpha", "alpha", "coast") == 7500
+        assert union.balance_eur("gamma", "beta") == START_EUR - 7500
