@@ -7,6 +7,7 @@ import io
 import shutil
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import patch
 
 import typer
 
@@ -15,6 +16,7 @@ from examples.unattended.files import ORGANIZATIONS
 from gridaccord.backup.restoring import restore_node
 from gridaccord.backup.saving import save
 from gridaccord.cli.recovering import WAITING_CODE, recover
+from gridaccord_base.errors import ServiceError
 
 
 def back_up(consortium: SimulatedConsortium, organization: str) -> None:
@@ -54,7 +56,9 @@ def _recover(consortium: SimulatedConsortium, organization: str, chain: str, exp
     loop = asyncio.get_running_loop()
     asyncio._set_running_loop(None)  # The command starts an event loop of its own.
     try:
-        with redirect_stdout(printed), redirect_stderr(printed):
+        # The peers stand still meanwhile, so they could never answer the command.
+        silent_peers = patch("gridaccord.backup.other_copies.client_of", side_effect=ServiceError)
+        with redirect_stdout(printed), redirect_stderr(printed), silent_peers:
             recover(consortium.home(organization), reports, chain, accept_loss=chain != "hub")
     except typer.Exit as end:
         code = end.exit_code

@@ -63,6 +63,7 @@ from coordinator.node.api.member_alerts import (
 )
 from coordinator.node.api.mirror import Mirror, held_guards
 from coordinator.node.api.money import money_of
+from coordinator.node.api.note_keeper import NoteKeeper
 from coordinator.node.api.own_gateway import gateway_handler
 from coordinator.node.api.own_mirror import OwnMirror, same_member
 from coordinator.node.api.own_nodes import OwnNodeService
@@ -74,6 +75,7 @@ from coordinator.node.api.standby import RETRY_S, wait_for_token
 from coordinator.node.api.stuck_alerts import stuck_alerts
 from coordinator.node.api.successor import wait_for_promotion
 from coordinator.node.api.upkeep_metrics import show_upkeep
+from coordinator.node.api.witnesses import Witnesses
 from coordinator.node.between.catching_up import CatchUp, is_old
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
@@ -224,6 +226,7 @@ class Node:
     ) -> None:
         """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change.
 
+        Only such a node watches its ledger files, and has witnesses.
         The node reloads its files and updates its alerts, health and metrics every `watch_s` seconds.
         Only a simulation may do without `syncs_votes`: after a power failure, the node could contradict its votes.
         With `checks_clock`, a sole validator follows `ClockCheck`, and `run` returns if the clock is set back.
@@ -464,6 +467,7 @@ class Node:
             await chain.open()
         if self._seats is not None:
             await self._ledgers.open()
+            self._witnesses = Witnesses(self._hosts.values(), self._signer, self._transport.links, self._trust)
         self._trust.former_members = self._former_members.shut_out(self._home)
         check_retention(self._settings.retain_days, self.own_copies)
         self._catch_up = CatchUp(
@@ -498,7 +502,8 @@ class Node:
         gateways = gateway_handler(
             self._home, self._gate, self._hosts, self._followed, self._readers, self._signer.public_key
         )
-        server.add_generic_rpc_handlers((gateways, letters.handler(), self._own_mirror.handler()))
+        notes = NoteKeeper(self._home.path, self._transport.links, self._gate)
+        server.add_generic_rpc_handlers((gateways, letters.handler(), self._own_mirror.handler(), notes.handler()))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
@@ -536,7 +541,7 @@ class Node:
             services.append(return_free_memory())
         services.append(report_forks(self._watched(), self._peers, self._trust, self._log))
         if self._seats is not None:
-            services += (self._own_mirror.watch(), self._ledgers.run())
+            services += (self._own_mirror.watch(), self._ledgers.run(), self._witnesses.run(self._own_mirror.look))
             # The seats of a mirror are those of its node, which notes their changes.
             mirror = self._mirror
             services.append(mirror.run() if mirror else self._seats.run(self._hosts.values(), self._followed.values()))

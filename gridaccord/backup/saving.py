@@ -14,6 +14,7 @@ from coordinator.ledger.storage.database import copy_database, database_bytes
 from coordinator.ledger.storage.files import create_private, folder_for_copy, replace_file
 from coordinator.ledger.storage.page_hashes import PAGE_HASHES
 from coordinator.node.api.gateway_alerts import ALERTS_FILE
+from coordinator.node.api.note_keeper import WITNESSED
 from coordinator.node.chain.ledger_watch import LOST_MARK, checked_header
 from coordinator.node.setup.home import LAST_BACKUP, Home
 from gridaccord.backup.folder import (
@@ -46,6 +47,7 @@ _LEFT_OUT = (
     "*.sqlite[-.]*",
     f"*{ALERTS_FILE}*",
     f"{LAST_BACKUP}*",
+    WITNESSED,
     "lost+found",
 )
 

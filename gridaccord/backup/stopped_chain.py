@@ -74,6 +74,11 @@ class StoppedChain(ClosableFile):
         if plan is None or plan.round <= own.final_round or plan.epoch != self._ledger.epochs[0].epoch:
             self.signer = self._ring.among(validators.public_keys)
 
+    def note_loss(self) -> None:
+        """Note in the journal that records are lost, unless it says so already."""
+        if self.standing().report.loss is None:
+            demand_rejoin(self._journal, *self._owner)
+
     def standing(self) -> Standing:
         return standing_of(self.signer, self._ledger, self._records())
 

@@ -21,11 +21,12 @@ from coordinator.node.api.mirror import held_guards
 from coordinator.node.between.accepted_loss import note_accepted_loss
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import statuses_of
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, is_address
 from coordinator.node.setup.members import MEMBER
 from gridaccord.backup.folder import BackupError
 from gridaccord.backup.followers import fetch_from_followers
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
+from gridaccord.backup.other_copies import OtherCopies
 from gridaccord.backup.promotion import Promotion, mirror_set_aside
 from gridaccord.backup.report_files import Filed, read_reports, unused_file, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
@@ -85,7 +86,11 @@ def recover(
     ],
     chain: Annotated[str | None, typer.Option(help="Recover only this chain.")] = None,
     without: Annotated[
-        list[str] | None, typer.Option(metavar="NAME", help="Do not wait for this member. Repeat it for several.")
+        list[str] | None,
+        typer.Option(
+            metavar="NAME",
+            help="Do not wait for this member, or give up the mirror at this address. Repeat for several.",
+        ),
     ] = None,
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="Sign even if blocks that were final elsewhere may be dropped.")
@@ -215,8 +220,10 @@ class _Member:
         self._names |= {key: peer.name for peer in home.settings.peers for key in peer.consensus_keys}
         others = sorted({name for key, name in self._names.items() if key not in own_keys})
         for name in without:
-            if name not in others:
+            if name not in others and not is_address(name):
                 raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(others)}")
+        self._copies = OtherCopies(home, chains, without)
+        self._copies.note_losses(accepts_loss)
         self._without = {key for key, name in self._names.items() if name in without}
         self._published: dict[str, Filed] = {}
         self._since_ms: dict[str, int] = {}
@@ -292,12 +299,15 @@ class _Member:
             own = chain.standing()
             self._publish(chain, own.report, wanted_ms)
             recovery = Recovery(own, others.values(), self._without, chain.digest_at, Ed25519Scheme())
-            if chain.name not in self._losses and recovery.next_step(False).status in _NEED_CONSENT:
+            unaccepted = recovery.next_step(False)
+            if chain.name not in self._losses and unaccepted.status in _NEED_CONSENT:
                 if is_hub(chain.store.genesis) and chain.name not in self._asked_followers:
                     self._ask_followers(chain)
                     self._choose_key(chain, others.values())
                     continue
                 self._losses[chain.name] = describe_loss(self._home, chain.store, self._known(reports.values()))
+            if unaccepted.status in _NEED_CONSENT and unaccepted.plan is not None:
+                self._copies.check_mirror(chain, unaccepted.plan.header)
             step = recovery.next_step(self._accepts_loss)
             if step.record is None:
                 break

@@ -29,6 +29,8 @@ own_gateway      serves the organization's gateway, and signs for it
 successor        a mirror's prepared certificate, and the lock of its promotion
 mirror           compares a mirror with its node, and rehearses its promotion
 own_mirror       serves and watches the node's mirror, and accepts the promoted mirrors of peers
+note_keeper      keeps the notes of the peers' last blocks
+witnesses        leaves such notes with the peers, and halts a chain whose folder has lost blocks
 standby          stands in for a node whose PKCS#11 token is away
 upkeep_metrics   the release, the last backup, the ends of certificates, and the sizes of ledgers
 proving          lets a client verify a node's replies against a genesis document that it trusts

@@ -1,7 +1,11 @@
-"""Holds back each reply that would confirm an order until the node's mirror has it. See `chain.mirror_copy`."""
+"""Holds back each reply that would confirm an order until the node's mirror has it, and a witness has noted it.
+
+See `chain.mirror_copy` and `chain.witnessed`.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 import grpc
@@ -22,13 +26,22 @@ async def confirm(host: ChainHost, height: int, context: Any, patience_s: float 
 
     The status is ABORTED, because clients take UNAVAILABLE as a reason to try another node, and this chain has none.
     """
-    if not await host.mirror_copy.wait(height, runtime().timeout_s(patience_s)):
-        await context.abort(grpc.StatusCode.ABORTED, not_confirmed(host))
+    if not is_confirmable(host, height):
+        await asyncio.gather(
+            host.mirror_copy.wait(height, runtime().timeout_s(patience_s)), host.witnessed.wait(height)
+        )
+    if host.loss or not host.mirror_copy.has(height):
+        await context.abort(grpc.StatusCode.ABORTED, host.loss or not_confirmed(host))
+
+
+def is_confirmable(host: ChainHost, height: int) -> bool:
+    """Return whether `confirm` would return at once."""
+    return host.mirror_copy.has(height) and host.witnessed.has(height) and not host.loss
 
 
 async def confirm_state(host: ChainHost, context: Any) -> None:
     """Return once the mirror has all orders in a state that the caller has just read, or abort the call."""
-    if not host.mirror_copy.is_needed:
+    if not (host.mirror_copy.is_needed or host.witnessed.patience_s()):
         return
     # Another thread may have read a block that is on the disk, but that the host is only about to learn of.
     stored_height = host.writer.store.state.header.height

@@ -23,7 +23,7 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.advice import Advice
 from coordinator.node.api.alerts import Kind
 from coordinator.node.api.batch_intake import BatchIntake
-from coordinator.node.api.confirming import READ_PATIENCE_S, admit_order, confirm, confirm_state
+from coordinator.node.api.confirming import READ_PATIENCE_S, admit_order, confirm, confirm_state, is_confirmable
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries, stored_block
 from coordinator.node.api.recent_results import RecentResults
@@ -270,7 +270,7 @@ class LedgerService:
         proof = await self._read(request.chain_id, context, "transaction", request.digest)
         host = self._hosts[request.chain_id]
         receipt = Receipt.decode(proof.receipt)
-        if not host.mirror_copy.has(receipt.height):
+        if not is_confirmable(host, receipt.height):
             reply = await self._read(request.chain_id, context, "streamed_block", receipt.height)
             if host.mirror_copy.is_order(decode_payload(decode_block(reply.block).payload)[receipt.place].transaction):
                 await confirm(host, receipt.height, context)

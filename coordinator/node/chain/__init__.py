@@ -15,6 +15,8 @@ clock_check   compares the clock with those of the peers, before a sole validato
 ledger_watch  notices that the ledger file is deleted, replaced or damaged
 mirror_copy   knows how much of the chain the mirror has, so that confirmations can wait for it
 serve_store   sends stored headers to peers that are catching up
+witness_notes the signed note of a sole validator's last block
+witnessed     lets a confirmation wait briefly for a witness
 host          connects the consensus core to all of the above
 invoicing     confirms the energy of the invoices that a supplier has asked for
 final_chain   the interface through which relays and other services read final blocks

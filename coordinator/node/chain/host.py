@@ -79,6 +79,7 @@ from coordinator.node.chain.intake import Intake
 from coordinator.node.chain.mirror_copy import MirrorCopy
 from coordinator.node.chain.old_blocks import EffectQueue
 from coordinator.node.chain.serve_store import serve_block, serve_range
+from coordinator.node.chain.witnessed import Witnessed
 from coordinator.node.chain.writer import Writer
 from coordinator.node.network.frames import SMALL_BYTES
 from coordinator.node.network.transport import KeysOf
@@ -199,6 +200,7 @@ class ChainHost:
         self._wake_up: asyncio.TimerHandle | None = None
         self.on_submission: list[Callable[[SignedTransaction], None]] = []
         """Called with each transaction that this node takes from a client, or makes itself."""
+        self.witnessed = Witnessed()
         self.mirror_copy = MirrorCopy(self)
         self.followers: list[Callable[[Sequence[Finalized]], None]] = [self.mirror_copy.follow]
         """Called with final blocks once they are durable, in order."""
@@ -329,7 +331,7 @@ class ChainHost:
         return self._now_ns - runtime().time_ns() > self._config.max_clock_drift_ns
 
     def wake(self) -> None:
-        """Let a chain that waits for the check of the clock look again."""
+        """Let a chain that waits for its witnesses or the check of the clock look again."""
         self._wake.set()
 
     def present(self, keys: Iterable[bytes], connected: Container[bytes]) -> set[bytes]:
@@ -454,7 +456,7 @@ class ChainHost:
 
     def _turn(self) -> bool:
         """Process some inputs, taking one from each peer in turn. Return whether there are more."""
-        if self.effects.missing or not self._read_clock():
+        if self.effects.missing or self.witnessed.is_asking or not self._read_clock():
             # A full queue would block the stream that brings the peer's time. Consensus copes with lost messages.
             for _ in self._intake.messages():
                 pass

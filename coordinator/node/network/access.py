@@ -43,6 +43,7 @@ _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (CONNECT, (Role.VALIDATOR,)),
     (SUBMIT_READINGS, (Role.GATEWAY,)),
     (LEDGER + "StreamSnapshot", (Role.VALIDATOR,)),
+    (LEDGER + "KeepNote", (Role.VALIDATOR,)),
     (LEDGER + "SubmitForNode", (Role.VALIDATOR,)),
     (LEDGER + "AcknowledgeBlocks", (Role.VALIDATOR,)),
     *((LEDGER + method, (Role.VALIDATOR,)) for method in ("CompareMirror", "StreamBatch", "TakeOver")),

@@ -150,6 +150,26 @@ class MirrorReply(_message.Message):
     lacking: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, heights: _Optional[_Mapping[str, int]] = ..., settings: _Optional[str] = ..., differing: _Optional[_Iterable[str]] = ..., files: _Optional[_Mapping[str, bytes]] = ..., lacking: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class NoteRequest(_message.Message):
+    __slots__ = ("chain_id", "note", "replaces", "sync")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
+    SYNC_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    note: bytes
+    replaces: bytes
+    sync: bool
+    def __init__(self, chain_id: _Optional[bytes] = ..., note: _Optional[bytes] = ..., replaces: _Optional[bytes] = ..., sync: _Optional[bool] = ...) -> None: ...
+
+class NoteReply(_message.Message):
+    __slots__ = ("note", "is_taken")
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    IS_TAKEN_FIELD_NUMBER: _ClassVar[int]
+    note: bytes
+    is_taken: bool
+    def __init__(self, note: _Optional[bytes] = ..., is_taken: _Optional[bool] = ...) -> None: ...
+
 class TakeOverRequest(_message.Message):
     __slots__ = ("address", "notice")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]

@@ -47,7 +47,9 @@ def alerts(
     now_s: float = NOW.timestamp(),
 ) -> list[str]:
     chain = chain or Chain()
-    host: Any = SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state, fault="")
+    host: Any = SimpleNamespace(
+        genesis=chain.genesis, machine=chain.machine, durable_state=chain.state, fault="", loss=""
+    )
     host.effects = SimpleNamespace(missing=None)
     host.clock_ahead_s, host.mempool = clock_ahead_s, queue or queue_of(chain)
     now = datetime.datetime.fromtimestamp(now_s, datetime.UTC)

@@ -113,7 +113,7 @@ def test_a_region_that_has_left_learns_why_it_has_no_schedule(tmp_path):
             SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state)
             for chain in (valley.net.hub, valley.chain(region))
         )
-        vars(host).update(fault="", clock_ahead_s=0.0, mempool=SimpleNamespace(oldest=None))
+        vars(host).update(fault="", loss="", clock_ahead_s=0.0, mempool=SimpleNamespace(oldest=None))
         host.effects = SimpleNamespace(missing=None)
         found = node_alerts.alerts([host], [hub], datetime.fromtimestamp(hour(number).start_s + 90, UTC), tmp_path, "")
         return [alert.text.rpartition(": ")[2][:17] for alert in found if alert.kind == "no_schedule"]
