@@ -168,3 +168,23 @@ def test_the_approvers_of_a_region_file_are_in_force_from_the_first_block(union)
         union.succeed("contract", "accept", name, union.status("beta")["orders"][0]["id"])
     union.succeed(*mint)
     assert union.balance_eur("beta", "beta") == 400_000
+
+
+def test_init_takes_approvers_who_can_reach_their_node(union):
+    for name in ("cfo", "deputy"):
+        union.succeed("party", "new", name, "--name", name)
+    approvers = {"people": ["cfo/registration.json", "deputy/registration.json"]}
+    alpha = {"name": "alpha", "address": "127.0.0.1:7131", "approvers": approvers}
+    chain = {"name": "hub", "assets": [{"name": "EUR", "issuer": "alpha"}]}
+
+    def init(organization):
+        Path("terms.yaml").write_text(json.dumps({"name": "one", "organizations": [organization], "chains": [chain]}))
+        return union.run("init", "terms.yaml", "-o", "one")
+
+    assert "add `parties: HOST:PORT`" in init(alpha).err
+    assert init(alpha | {"parties": "127.0.0.1:7141"}).code == 0
+    Path("one/alpha").rename("alpha")
+    union.start("alpha")
+    union.succeed("status", "alpha", "--wait")
+    refused = union.run("submit", "alpha", "mint", '{"owner": "alpha", "asset": "EUR", "amount": "400000 EUR"}')
+    assert ("needs_approval" in refused.err, union.balance_eur("alpha", "alpha", "hub")) == (True, 0)
