@@ -125,7 +125,7 @@ def status(
             orders = [] if has_halted else waiting_orders(opened)
             document |= {"orders": orders} if orders else {}
             queue = (f"  order {one['id'][:12]} on {one['chain']}: {one['text']}; {one['state']}" for one in orders)
-            missing = {} if address else missing_safeguards(opened, reply)
+            missing = {} if address or has_halted else missing_safeguards(opened, reply)
             document |= {"unsafe": missing} if missing else {}
             remarks = (f"  unsafe: {remark}" for remark in missing.values())
             text = "\n".join((_shown(reply, scores), *bidding_lines(feeders), *queue, *remarks))
