@@ -31,6 +31,8 @@ class Order:
     key: str
     is_confirmed: bool = False
     confirmed_s: float = 0.0
+    is_aborted: bool = False
+    """The hub has decided against this payment between regions, so it must never be paid."""
 
 
 @dataclass
@@ -61,6 +63,7 @@ class Operator:
         if ran.code == 0 and not order.is_confirmed:
             order.is_confirmed = True
             order.confirmed_s = time.time()
+        order.is_aborted |= "not paid:" in ran.err
         self.note(f"{machine or self.node}: {order}: {(ran.out + ran.err).strip()[-200:]}")
 
     def order(self, machine=None):
@@ -211,7 +214,9 @@ class Operator:
         for digit in {order.digit for order in self.orders}:
             equal = [order for order in self.orders if order.digit == digit]
             paid = (across if equal[0].crosses_regions else within) // 8**digit % 8
-            assert sum(order.is_confirmed for order in equal) <= paid <= len(equal), f"digit {digit}\n{story}"
+            confirmed = sum(order.is_confirmed for order in equal)
+            possible = sum(not order.is_aborted for order in equal)
+            assert confirmed <= paid <= possible, f"digit {digit}\n{story}"
 
 
 MISHAPS = (
@@ -243,9 +248,9 @@ def test_each_confirmed_order_exists_exactly_once(seed, tmp_path):
             mishap(operator)
         operator.check()
 
-        # The operator repeats every command that has a key. Then each of these orders is paid, and none twice.
+        # The operator repeats every command with a key. Each such order is then paid once, or aborted.
         for order in (order for order in operator.orders if order.key):
             order.is_confirmed = False
             operator.send(order)
-            assert order.is_confirmed, "\n".join(operator.diary)
+            assert order.is_confirmed != order.is_aborted, "\n".join(operator.diary)
         operator.check()
