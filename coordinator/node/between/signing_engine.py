@@ -179,7 +179,7 @@ class SigningEngine(ABC):
         self._under_way.add(key)
         try:
             # Shipments carry payments, and confirm those that have arrived. Dispatch does not need them.
-            source = self._targets[statement.chain_id, statement.chain_id]
+            source = self._targets.get((statement.chain_id, statement.chain_id), side)
             if statement.topic.step is Step.SHIPMENTS and side is not source and not await source.is_mirrored():
                 return
             outcome = await side.own.submit(STATEMENT, statement.encode())
