@@ -43,7 +43,7 @@ NO_UPKEEP = {
         "operate": "recover",
         "pay": "thaw-a-frozen-region settle-stray-money",
         "recover": "go-on-from-the-backups answer-the-commands-messages recover-a-region-with-one-validator"
-        " finish-what-you-have-begun",
+        " recover-a-hub-that-has-lost-its-blocks finish-what-you-have-begun",
     },
     "serves the common authority of `init`": {"operate": "extend-the-certificate-authority"},
     "needs an earlier release, as in tests/releases": {

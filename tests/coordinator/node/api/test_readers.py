@@ -9,6 +9,7 @@ import pytest
 
 from coordinator.node.api.server import LedgerService
 from coordinator.node.chain.mirror_copy import MirrorCopy
+from coordinator.node.chain.witnessed import Witnessed
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.interval.test_interval_region import region
 
@@ -47,6 +48,7 @@ def ask(method, request, organization, key_of=None):
     host.loss = ""
     host.is_sole_validator = False
     host.mirror_copy = MirrorCopy(host)
+    host.witnessed = Witnessed()
     hosts = {CHAIN.chain_id: host}
     queries = {CHAIN.chain_id: SimpleNamespace(submit=answered, keep_latest=None, **{method: None})}
     service = LedgerService(settings, b"", hosts, {}, queries, {}, {}, SimpleNamespace(links={}), list, lambda one: one)

@@ -79,7 +79,7 @@ def test_an_authority_revokes_only_its_own_certificates(folder):
 
 def test_the_lists_of_several_members_add_up_and_an_old_list_undoes_nothing(folder):
     for name in ("alpha", "beta"):
-        assert "tls install" in succeeds("tls", "revoke", folder / name, folder / name / "tls/auditor.pem")
+        assert "passes it on" in succeeds("tls", "revoke", folder / name, folder / name / "tls/auditor.pem")
     old = shutil.copy(folder / "alpha/authority/revoked.pem", folder / "old.pem")
     succeeds("tls", "revoke", folder / "alpha", folder / "alpha/tls/gateway.pem")
     for file in (folder / "alpha/authority/revoked.pem", folder / "beta/authority/revoked.pem", old):
