@@ -733,7 +733,7 @@ class Node:
 
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
         links = self._transport.links.values()
-        absent = [link for link in links if link.session is None]
+        absent = [link for link in links if not link.is_established]
         obstacles = {link.peer.name: link.obstacle for link in absent}
         yield from self._absent_peers.alerts(obstacles.keys(), now, obstacles)
         yield from self._mute_peers.alerts(self._hosts.values(), links, now)

@@ -42,6 +42,7 @@ _STREAMS_PER_S, _STREAMS_BURST = 1.0, 20.0
 _FIRST_PAUSE_S, _LAST_PAUSE_S, _FORGIVEN_S = 1.0, 60.0, 600.0
 _BYTES_PER_S, _BYTES_BURST = 64.0 * 2**20, 128.0 * 2**20
 _MESSAGES_PER_S, _MESSAGES_BURST = 10_000.0, 20_000.0
+_ROUND_TRIP_S = 1.0
 _OBSTACLE_S = 4 * _LAST_DELAY_S
 """A node that still runs dials again within this time."""
 _NONCE_SIZE = 32
@@ -98,6 +99,7 @@ class Link:
         self.outbox = Outbox()
         self.wake = asyncio.Event()
         self.session: asyncio.Task[Any] | None = None
+        self.session_began_s = 0.0
         self.identity: Identity | None = None
         self.reason = "not connected yet"
         self.streams = Bucket(_STREAMS_PER_S, _STREAMS_BURST)
@@ -105,6 +107,11 @@ class Link:
         self._barred_until = 0.0
         self._obstacle: Obstacle | None = None
         self._obstacle_until_s = 0.0
+
+    @property
+    def is_established(self) -> bool:
+        """True if the stream has lasted. A dialer that refuses this node hangs up within a round trip."""
+        return self.session is not None and runtime().monotonic_s() - self.session_began_s >= _ROUND_TRIP_S
 
     @property
     def obstacle(self) -> Obstacle | None:
@@ -390,6 +397,7 @@ class Transport:
             raise ConnectionError(CUT)
         before = link.session
         link.session = session = asyncio.current_task()
+        link.session_began_s = runtime().monotonic_s()
         if before is not None:
             before.cancel()
         link.outbox, link.identity, link.reason = Outbox(), identity, ""
