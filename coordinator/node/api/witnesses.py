@@ -17,9 +17,10 @@ from dataclasses import dataclass, replace
 
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Signer
+from coordinator.consensus.validators import max_faulty
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.chain.witness_notes import LossRecord, Note, is_in_ledger
-from coordinator.node.network.access import Trust
+from coordinator.node.network.access import REPLACED, Trust
 from coordinator.node.network.client import Client, client_of
 from coordinator.node.network.transport import Link
 from coordinator.node.network.waiting import first_error, first_of
@@ -46,6 +47,7 @@ class _Witness:
     """The peer's stream at the last call. A new stream may mean a restart, or a new release."""
     is_asked: bool = False
     answers: bool = False
+    knows_newer_key: bool = False
     declined_s: float = -math.inf
     kept: bytes = b""
     synced: Header | None = None
@@ -171,10 +173,13 @@ class _WitnessedChain:
             if not await self._leave_note(witness, client) and self.is_alone:
                 await self._leave_note(witness, client)
             witness.answers = True
+            witness.knows_newer_key = False
             witness.declined_s = -math.inf
         except CallFailed as error:
             witness.answers = False
+            witness.knows_newer_key = REPLACED in str(error)
             witness.declined_s = -math.inf if error.is_transient else runtime().monotonic_s()
+        self._check_key()
         witness.session = session
         witness.is_asked = True
         self._is_heard |= witness.answers or witness.declines
@@ -227,6 +232,19 @@ class _WitnessedChain:
         is_kept = await asyncio.wrap_future(writer.submit(is_in_ledger, writer.store, note.height, note.digest))
         if not is_kept and self.is_alone:
             self._halt(f"a witness proves that this folder has lost block {note.height:,}", note, signed)
+
+    def _check_key(self) -> None:
+        """Halt the chain if this folder is older than a rotation of its key. Peers show such a node no notes.
+
+        Their refusals are not signed, so more members must agree than can be faulty, and never one alone.
+        """
+        refusing = {link.peer.organization for link, witness in self._witnesses.items() if witness.knows_newer_key}
+        if self.is_alone and len(refusing) > max(1, max_faulty(len(self._links) + 1)):
+            remedy = "restore a backup made after `gridaccord member rotate --validator`"
+            self._host.halt(
+                "the members know a newer key of this node",
+                f"stop the node, and {remedy}, unless your mirror has taken over",
+            )
 
     def check_mirror(self) -> None:
         """Halt the chain if the mirror has a block that the ledger lacks, unless the operator has given it up."""

@@ -20,6 +20,7 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.mishaps.story import MEMBERS, MIRROR_ADDRESS, union_in
+from tests.coordinator.node.mishaps.test_rotation import rotate
 
 pytestmark = pytest.mark.slow
 PEERS = ("alpha", "gamma", "delta")
@@ -254,3 +255,14 @@ def test_a_witness_writes_little(union, monkeypatch):
     assert [run(leave(bytes([number]) * 32, b"note")).is_taken for number in range(4)] == [True, True, False, False]
     with pytest.raises(CallFailed, match="at most 512"):
         run(leave(bytes(32), bytes(NOTE_BYTES_MAX + 1)))
+
+
+def test_an_image_from_before_a_rotation_stops_although_no_peer_shows_it_a_note(union):
+    union.found()
+    shutil.copytree("beta", "image")
+    rotate(union, "beta")
+    assert union.transfer("beta", 3000).code == 0
+    return_from_image(union)
+    union.start("beta")
+    time.sleep(5)
+    assert_halted(union, "restore a backup made after")
