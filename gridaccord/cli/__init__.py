@@ -136,9 +136,9 @@ def load(name: str) -> Any:
     found = import_module(module)
     function = getattr(found, function_name)
     if hasattr(found, "commands") and found.commands.info.callback is function:
-        for command in found.commands.registered_commands:
-            command.callback = readable_errors()(with_refusal_as_json(command.callback))
         loaded: Any = get_command(found.commands)
+        for command in loaded.commands.values():
+            command.callback = readable_errors()(with_refusal_as_json(command.callback))
         loaded.rich_help_panel = group
         return loaded
     alone = typer.Typer(add_completion=False, pretty_exceptions_enable=False)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from gridaccord.cli import COMMANDS, app
+from gridaccord.cli import COMMANDS, app, load
+from tests.gridaccord.support import gridaccord
 
 
 def test_no_group_of_commands_is_long() -> None:
@@ -52,3 +53,9 @@ def test_a_subcommand_does_its_work_and_explains_an_error(tmp_path: Path) -> Non
     assert (tmp_path / "alpha" / "member.yaml").is_file()
     again = CliRunner().invoke(app, command)
     assert (again.exit_code, again.stderr[:7]) == (1, "error: ")
+
+
+def test_a_program_can_run_a_subcommand_any_number_of_times(tmp_path):
+    for _ in range(400):
+        load("tls")
+    assert "No such file or directory" in gridaccord("tls", "request", tmp_path).err
