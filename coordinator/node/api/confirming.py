@@ -51,7 +51,9 @@ async def confirm_state(host: ChainHost, context: Any) -> None:
 
 
 async def admit_order(host: ChainHost, context: Any, patience_s: float = ORDER_PATIENCE_S) -> None:
-    """Abort the call if the mirror stays off. An order that enters no block cannot be lost with one."""
+    """Abort the call if the chain has halted, or the mirror stays off. An order in no block cannot be lost."""
+    if host.loss:
+        await context.abort(grpc.StatusCode.ABORTED, host.loss)
     if host.mirror_copy.lag_s > _OFF_S:
         await confirm(host, host.mirror_copy.last_height, context, patience_s)
 

@@ -82,6 +82,7 @@ from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.witnessed import Witnessed
 from coordinator.node.chain.writer import Writer
 from coordinator.node.network.frames import SMALL_BYTES
+from coordinator.node.network.mirror_calls import HALTED
 from coordinator.node.network.transport import KeysOf
 from coordinator.node.network.waiting import Notice
 from coordinator.node.readings.batches import Batches
@@ -299,7 +300,7 @@ class ChainHost:
         """Make no more blocks or votes, because this node has lost data of the chain. Its other chains go on."""
         if not self.loss:
             self.fault = problem
-            self.loss = f"chain {self.genesis.name} has halted, because {problem}: {remedy}"
+            self.loss = f"chain {self.genesis.name} {HALTED} {problem}: {remedy}"
             self._log.error("halted", reason=self.loss)
 
     def lose_ledger(self, error: LedgerLost) -> None:

@@ -12,6 +12,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 NOT_CONFIRMED = "not confirmed, because the mirror"
 """A node begins its error with these words."""
+HALTED = "has halted, because"
 
 
 async def await_mirror(path: Path, chain: str, *, before_order: bool = False) -> None:
@@ -20,7 +21,8 @@ async def await_mirror(path: Path, chain: str, *, before_order: bool = False) ->
     With `before_order`, wait instead until the chain takes new orders. The ledger of a stopped node stays readable,
     because an audit or a recovery needs it.
     """
-    if not read_note(path).address:
+    # A chain without a mirror may have halted, and then takes no order either.
+    if not (read_note(path).address or (before_order and (path / "chains" / chain / "sign.guard").exists())):
         return
     home = Home(path)
     if all(seat.name != chain for seat in home.settings.chains):
@@ -30,5 +32,5 @@ async def await_mirror(path: Path, chain: str, *, before_order: bool = False) ->
         async with Client(home.settings.listen, home.credentials("auditor")) as client:
             await client.call("AwaitMirror", request)
     except CallFailed as error:
-        if NOT_CONFIRMED in str(error):
+        if NOT_CONFIRMED in str(error) or (before_order and HALTED in str(error)):
             raise

@@ -107,14 +107,16 @@ def pay(
         # Without its mirror, the region would not vote, and the payment would fail only at its deadline.
         await await_mirror(home, source, before_order=True)
         digest = await _open(client, opened, hub, wanted, key)
+        check = outcome_command(client, opened, hub.name, digest)
+        advice = f"the hub has the payment, so do not pay again; check it with `{check}`"
         try:
             (sid,) = await _settlements(client, hub, digest)
             reply = await _settlement(client, hub, sid, wait=wait or has_approvers(opened, source))
         except CallFailed as error:
-            check = outcome_command(client, opened, hub.name, digest)
-            raise CallFailed(
-                f"the hub has the payment, so do not pay again; check it with `{check}` ({error})"
-            ) from None
+            raise CallFailed(f"{advice} ({error})") from None
+        except asyncio.CancelledError:
+            echo(advice, err=True)
+            raise
         is_refused = any((vote.region, vote.verdict) == (source, "no") for vote in reply.participants)
         remedy = await _approval_remedy(opened, wanted, key) if is_refused else ""
         _show_settlement(sid, reply, as_json, diagnostics, remedy + ", with a new --key" * bool(remedy and key))

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from coordinator.interval.chain.region import NAME as REGION_MODULE
 from coordinator.ledger.machine.approvals import control_of
+from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.node.setup.credential_files import GATEWAY_KEY
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
@@ -36,10 +37,19 @@ def _missing(home: Home, status: pb.StatusReply) -> Iterator[tuple[str, str]]:
     if unguarded := [chain.name for chain in status.chains if _lacks_approvers(home, chain.name)]:
         problem = f"one key acts for {home.settings.organization} on {', '.join(unguarded)}"
         yield "approvers", f"{problem}: name approvers with `gridaccord submit HOME approvers`"
-    alone = [chain.name for chain in status.chains if len(chain.seats) == 1 and chain.may_vote]
+    alone = [chain.name for chain in status.chains if chain.may_vote and _has_one_seat(home, chain.name)]
     if alone and not status.mirror:
         problem = f"only this machine has the latest blocks of {', '.join(alone)}"
         yield "mirror", f"{problem}: make a mirror with `gridaccord restore --mirror`"
+
+
+def _has_one_seat(home: Home, chain: str) -> bool:
+    """A status lists the keys of three epochs, so it has two for a validator that has just replaced its key."""
+    ledger = home.chain_folder(chain) / LEDGER
+    if not ledger.exists():
+        return False
+    with open_view(ledger) as view:
+        return len(committee(view, CURRENT).names) == 1
 
 
 def _lacks_approvers(home: Home, chain: str) -> bool:

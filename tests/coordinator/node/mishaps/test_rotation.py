@@ -43,3 +43,10 @@ def test_the_hub_takes_a_bank_record_after_a_promotion_and_its_rotation(tmp_path
         rotate(union, home)
         union.succeed(*record, "--reference=after")
         assert debts_micro(union) == [("valley", 1000 * 10**6)]
+
+
+def test_status_still_asks_for_a_mirror_after_a_rotation(tmp_path):
+    with union_in(tmp_path) as union:
+        union.found()
+        rotate(union, "beta")
+        assert "valley" in union.status("beta")["unsafe"]["mirror"]

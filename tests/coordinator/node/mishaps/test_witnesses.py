@@ -61,6 +61,7 @@ def assert_halted(union, remedy):
     assert remedy in refused.err
     (alert,) = halts(union)
     assert remedy in alert
+    assert remedy in union.pay("beta", 9).err
     time.sleep(20)
     assert chain_of(union)["height"] == height
 
