@@ -236,8 +236,11 @@ class _WitnessedChain:
     def _check_key(self) -> None:
         """Halt the chain if this folder is older than a rotation of its key. Peers show such a node no notes.
 
-        Their refusals are not signed, so more members must agree than can be faulty, and never one alone.
+        Their refusals are not signed, so more members must agree than can be faulty, and never one alone. A node
+        with a mirror stops altogether on such refusals (`own_mirror`).
         """
+        if self._host.mirror_copy.address():
+            return
         refusing = {link.peer.organization for link, witness in self._witnesses.items() if witness.knows_newer_key}
         if self.is_alone and len(refusing) > max(1, max_faulty(len(self._links) + 1)):
             remedy = "restore a backup made after `gridaccord member rotate --validator`"
