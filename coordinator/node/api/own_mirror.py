@@ -54,6 +54,11 @@ _UNACKNOWLEDGED_S = 0.25
 """After this time, the node asks for the mirror's last blocks. A mirror of 0.10.0 does not acknowledge them."""
 
 
+def are_convincing(refusals: int, peers: int) -> bool:
+    """Return whether to believe unsigned refusals: more members must agree than can be faulty, and never one alone."""
+    return refusals > max(1, max_faulty(peers + 1))
+
+
 def same_member(home: Home, key: bytes, address: str) -> PeerSettings:
     """Return the organization's other machine, which has this validator key, as a peer."""
     settings = home.settings
@@ -235,8 +240,8 @@ class OwnMirror:
                 refusing.add(peer.organization)
         except ValueError:
             return False
-        # Release 0.9.0 has no notices. Without one, more members must agree than can be faulty, and never one alone.
-        return self._has_mirror and len(refusing) > max(1, max_faulty(len(self._links) + 1))
+        # Release 0.9.0 has no notices.
+        return self._has_mirror and are_convincing(len(refusing), len(self._links))
 
     def _notice_for(self, key: bytes) -> bytes:
         path = self._home.path / _NOTICES / key.hex()

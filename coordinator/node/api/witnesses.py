@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Signer
-from coordinator.consensus.validators import max_faulty
+from coordinator.node.api.own_mirror import are_convincing
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.chain.witness_notes import LossRecord, Note, is_in_ledger
 from coordinator.node.network.access import REPLACED, Trust
@@ -40,7 +40,7 @@ _DECLINED_S = 600.0
 
 @dataclass(slots=True)
 class _Witness:
-    """What one peer knows about one chain."""
+    """One peer's knowledge of one chain."""
 
     link: Link
     session: object = None
@@ -236,13 +236,12 @@ class _WitnessedChain:
     def _check_key(self) -> None:
         """Halt the chain if this folder is older than a rotation of its key. Peers show such a node no notes.
 
-        Their refusals are not signed, so more members must agree than can be faulty, and never one alone. A node
-        with a mirror stops altogether on such refusals (`own_mirror`).
+        A node with a mirror stops altogether on such refusals (`own_mirror`).
         """
         if self._host.mirror_copy.address():
             return
         refusing = {link.peer.organization for link, witness in self._witnesses.items() if witness.knows_newer_key}
-        if self.is_alone and len(refusing) > max(1, max_faulty(len(self._links) + 1)):
+        if self.is_alone and are_convincing(len(refusing), len(self._links)):
             remedy = "restore a backup made after `gridaccord member rotate --validator`"
             self._host.halt(
                 "the members know a newer key of this node",

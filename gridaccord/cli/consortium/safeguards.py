@@ -34,27 +34,21 @@ def _missing(home: Home, status: pb.StatusReply) -> Iterator[tuple[str, str]]:
         yield "gateway_key", f"a gateway would hold the key that pays: {remedy}"
     if has_market and home.settings.retain_days is None:
         yield "retention", "blocks keep each meter's readings for ever: add `retain_days` to node.yaml, and restart"
-    if unguarded := [chain.name for chain in status.chains if _lacks_approvers(home, chain.name)]:
+    unguarded = []
+    alone = []
+    for chain in status.chains:
+        ledger = home.chain_folder(chain.name) / LEDGER
+        if not ledger.exists():
+            continue
+        with open_view(ledger) as view:
+            if control_of(view, home.settings.organization) is None:
+                unguarded.append(chain.name)
+            # A status lists the keys of three epochs, so it has two for a validator that has just replaced its key.
+            if chain.may_vote and len(committee(view, CURRENT).names) == 1:
+                alone.append(chain.name)
+    if unguarded:
         problem = f"one key acts for {home.settings.organization} on {', '.join(unguarded)}"
         yield "approvers", f"{problem}: name approvers with `gridaccord submit HOME approvers`"
-    alone = [chain.name for chain in status.chains if chain.may_vote and _has_one_seat(home, chain.name)]
     if alone and not status.mirror:
         problem = f"only this machine has the latest blocks of {', '.join(alone)}"
         yield "mirror", f"{problem}: make a mirror with `gridaccord restore --mirror`"
-
-
-def _has_one_seat(home: Home, chain: str) -> bool:
-    """A status lists the keys of three epochs, so it has two for a validator that has just replaced its key."""
-    ledger = home.chain_folder(chain) / LEDGER
-    if not ledger.exists():
-        return False
-    with open_view(ledger) as view:
-        return len(committee(view, CURRENT).names) == 1
-
-
-def _lacks_approvers(home: Home, chain: str) -> bool:
-    ledger = home.chain_folder(chain) / LEDGER
-    if not ledger.exists():
-        return False
-    with open_view(ledger) as view:
-        return control_of(view, home.settings.organization) is None
