@@ -27,7 +27,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 
 class OtherCopies:
-    """What other machines know about the chains of one folder. Methods raise GridAccordError or OSError."""
+    """Asks other machines about the chains of one folder. Methods raise GridAccordError or OSError."""
 
     def __init__(self, home: Home, chains: Sequence[StoppedChain], without: Collection[str]) -> None:
         """The recovery may drop the blocks of a mirror whose address is in `without`."""

@@ -333,10 +333,10 @@ class PriceList(Record):
     dated_vat: VatRates = ()
     total_rounding: Uint32 = 0
     has_peak_by_price: bool = False
-    """Whether each price per kW has one unrounded peak. A period that was invoiced before version 8 has none."""
+    """True if each price per kW has one unrounded peak. A period that was invoiced before version 8 has none."""
     sales: Annotated[tuple[ListedSale, ...], Size(0, LISTED_SALES_MAX)] = ()
     has_true_quantities: bool = False
-    """Whether sales fill meters pro rata, and formulas read named registers. Not so if invoiced before version 9."""
+    """True if sales fill meters pro rata, and formulas read named registers. Not so if invoiced before version 9."""
 
     @property
     def vat(self) -> VatRates:

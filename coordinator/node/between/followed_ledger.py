@@ -49,7 +49,7 @@ class Claim(NamedTuple):
     """None if the certificate of a later block makes this one final."""
     results: pb.BlockResults | None = None
     refusals: Sequence[Receipt] = ()
-    """What the execution of an old block takes from its receipts."""
+    """The execution of an old block takes these from its receipts."""
 
 
 def check_finality(machine: Machine, state: LedgerState, block: Block, certificate: Certificate) -> None:

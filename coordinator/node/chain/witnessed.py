@@ -14,7 +14,7 @@ _LOOK_S = 0.25
 
 
 class Witnessed:
-    """What the witnesses of one chain have on their disks."""
+    """The last block of one chain that a witness has noted on its disk."""
 
     def __init__(self) -> None:
         self.is_asking = False

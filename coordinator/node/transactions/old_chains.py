@@ -1,4 +1,4 @@
-"""What a chain may do while its protocol version is too old for trading, so that its nodes lift it.
+"""Limits the transactions of a chain whose protocol version is too old for trading, until its nodes lift it.
 
 Such a chain takes its validators' signals for the next version. It also finishes the work that was under way when its
 nodes stopped, and that has a deadline: owners open their sealed offers, and nodes relay the proofs of settlements.

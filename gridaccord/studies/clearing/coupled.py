@@ -122,7 +122,7 @@ class IntervalResult:
         self.is_local_optimum = False
         """True if negative prices allow several optima with losses. The `gap` then refers to the nearest of them."""
         self.loss_surplus = 0.0
-        """What prices collect per hour for marginal losses, beyond the cost of the losses."""
+        """The amount that prices collect per hour for marginal losses, beyond the cost of the losses."""
         traffic = self.coupling.traffic
         # Joined regions send no messages of their own, so all count as the hub's.
         joined = self._cut.joined

@@ -1,4 +1,4 @@
-"""What an owner pays or receives besides the bills of its resources. The chain keeps a line for each.
+"""An owner pays or receives these charges besides the bills of its resources. The chain keeps a line for each.
 
 Some sums are shared by energy. Their shares follow corrected bills, so that nobody pays for another's late readings.
 

@@ -55,7 +55,7 @@ class Running(Strict):
     authority: str
     """The certificate of the members' common authority, or empty if they have none."""
     names_private_parts: bool = False
-    """Whether the digest of new terms covers the private parts. Parts for a hub before version 7 lack this."""
+    """True if the digest of new terms covers the private parts. Parts for a hub before version 7 lack this."""
 
     @property
     def hub(self) -> Genesis:
