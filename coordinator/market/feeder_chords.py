@@ -8,6 +8,7 @@ A step at a bus with the loss factor f delivers f times its power at the head, a
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -23,6 +24,10 @@ _LOSS_FACTOR_PASSES = 3
 _LOSS_FACTOR_PER_STEP = 0.002
 """Loss factors change along a chord, so a wide step is cut where they have changed by this much."""
 _MOST_CUTS = 32
+_FINEST_RISE_MICRO_PER_MWH = 2000
+"""The parent's own prices with losses are about this exact."""
+_RISE_PER_DISTANCE = 0.1
+"""The parent rarely clears far from an expected price, so steps there may rise by this share of their distance."""
 _LEAST_LOSS_FACTOR = 0.25
 _NEAR_POINT_W = 128
 """Each optimum has its losses only within a tolerance. An export this near to the last optimum might be infeasible."""
@@ -135,13 +140,13 @@ class Chord:
         place = int(np.diff(prices).argmax())
         return Corner(prices.item(place), prices.item(place + 1), error_w)
 
-    def steps(self) -> list[Step]:
-        """Return the steps at the head, by rising price."""
+    def steps(self, expected: Sequence[int], most_fine_cuts: int) -> list[Step]:
+        """Return the steps at the head, by rising price. They are finest near the `expected` prices."""
         width_w = round(self.high.export_w) - round(self.low.export_w)
         ends_w = np.array([0, width_w])
         prices = np.array([chord_price(self.low, self.high)])
         if self._has_merit_order:
-            share, cost = self._merit_order()
+            share, cost = self._merit_order(expected, most_fine_cuts)
             inner_w = to_whole(share * width_w)
             is_kept = (inner_w >= _NEAR_POINT_W) & (inner_w <= width_w - _NEAR_POINT_W)
             ends_w = np.unique(np.append(ends_w, inner_w[is_kept]))
@@ -149,7 +154,7 @@ class Chord:
         prices = np.maximum.accumulate(np.clip(prices, self.least, self.most))
         return [*map(Step, np.diff(ends_w).tolist(), to_whole(prices).tolist())]
 
-    def _merit_order(self) -> tuple[FloatArray, FloatArray]:
+    def _merit_order(self, expected: Sequence[int], most_fine_cuts: int) -> tuple[FloatArray, FloatArray]:
         """Return the corners of the curve as shares of its export, and the integral of the price up to each."""
         bus = self._offers.bus[self._rising]
         price = self._offers.price_micro_per_mwh[self._rising]
@@ -159,9 +164,26 @@ class Chord:
         moved_w = self._moved_w[self._rising[order]]
         ends = np.cumsum(moved_w) / moved_w.sum()
         cuts = min(int(np.abs(change).max() / _LOSS_FACTOR_PER_STEP), _MOST_CUTS) + 1
-        way = np.unique(np.append(ends[:-1], np.linspace(0, 1, cuts + 1)))
+        bounds = np.array([np.append(0, ends[:-1]), ends])
+        fine = _fine_cuts(bounds, price[order] / (first[order] + change[order] * bounds), expected, most_fine_cuts)
+        way = np.unique(np.concatenate([ends[:-1], np.linspace(0, 1, cuts + 1), *fine]))
         middle = (way[1:] + way[:-1]) / 2
         step = order[np.searchsorted(ends[:-1], middle)]
         factor = first[step] + change[step] * middle
         delivered = np.diff(way) * factor / (np.diff(way) @ factor)
         return np.append(0, np.cumsum(delivered)), np.append(0, np.cumsum(delivered * price[step] / factor))
+
+
+def _fine_cuts(bounds: FloatArray, prices: FloatArray, expected: Sequence[int], most: int) -> list[FloatArray]:
+    """Return further cuts of offer steps. Each has a column with its two ends, and one with their prices at the head.
+
+    A marginal unit's power follows from the parent's price through its loss factor alone. A coarse step misses that
+    power, and the difference moves a unit of the parent off its plan. A ramp can then make later hours much dearer.
+    """
+    least = prices.min(axis=0)
+    highest = prices.max(axis=0)
+    distances = [np.abs(np.clip(price, least, highest) - price) for price in expected]
+    distance = np.min(distances, axis=0) if distances else 0
+    wanted = (highest - least) / np.maximum(_RISE_PER_DISTANCE * distance, _FINEST_RISE_MICRO_PER_MWH)
+    cuts = (wanted * min(most / max(wanted.sum(), 1), 1)).astype(np.int64)
+    return [np.linspace(*bounds[:, step], cuts[step] + 2)[1:-1] for step in np.flatnonzero(cuts)]

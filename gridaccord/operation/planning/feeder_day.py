@@ -139,7 +139,8 @@ class FeederInPlanning(DayInPlanning):
         rules = self._known.rules
         sites = {*grid.network.site_ids}
         steps = step_table([offer for offer in offers if offer.bus in sites], grid, rules)
-        curve = FeederMarket(grid.network, grid.network.bus_ids.index(self._head), steps, rules).curve(has_range=False)
+        head = grid.network.bus_ids.index(self._head)
+        curve = FeederMarket(grid.network, head, steps, rules, is_coarse=True).curve(has_range=False)
         priced = tuple((width_w, rules.capped(price)) for width_w, price in curve.steps if width_w)
         return Output(curve.fixed_w, priced, curve.fixed_cost_micro_per_h)
 

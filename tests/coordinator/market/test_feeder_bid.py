@@ -248,10 +248,14 @@ def lossy_cable():
     return network_of(Grid("lane", 1.0, buses, (Branch("tie", "head", "a", 0.1, 0.1),), (), losses=True))
 
 
-def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor():
+@pytest.mark.parametrize(
+    ("rules", "is_coarse", "count"),
+    [(RULES, False, 148), (RULES, True, 20), (replace(RULES, most_miss_w=0), False, 20)],
+)
+def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor(rules, is_coarse, count):
     network = lossy_cable()
     steps = steps_of(network, [unit("chp", "a", (200 * KW, 50))], {})
-    curve = FeederMarket(network, 0, steps, RULES).curve()
+    curve = FeederMarket(network, 0, steps, rules, is_coarse=is_coarse).curve()
     # A flow f takes f + r f**2 / 2 from the plant, and delivers f - r f**2 / 2. The plant's 200 kW make f 198.04 kW.
     assert sum(step.width_w for step in curve.steps) == pytest.approx(196_078, abs=40)
     begin_w = 0
@@ -259,7 +263,20 @@ def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor():
         lost = 1e-7 * (begin_w + width_w / 2)
         assert price / MICRO == pytest.approx(50 * (1 + lost) / (1 - lost), abs=0.03)
         begin_w += width_w
-    assert len(curve.steps) == 20
+    assert len(curve.steps) == count
+
+
+@pytest.mark.parametrize("has_store", [True, False])
+@pytest.mark.parametrize("flow_kw", [13, 37, 58])
+def test_the_price_at_the_head_tells_the_power_of_a_marginal_unit(flow_kw, has_store):
+    network = lossy_cable()
+    store = unit("store", "a", (10 * KW, 20), (0, 30), (10 * KW, 40), fixed_w=-10 * KW)
+    steps = steps_of(network, [unit("chp", "a", (60 * KW, 30)), *[store] * has_store], {})
+    curve = FeederMarket(network, 0, steps, RULES).curve()
+    lost = 1e-4 * flow_kw
+    price = 30 * MICRO * (1 + lost) / (1 - lost)
+    export_w = curve.fixed_w + sum(width_w for width_w, step_price in curve.steps if step_price < price)
+    assert export_w == pytest.approx(flow_kw * KW * (1 - lost / 2), abs=1000)
 
 
 def test_a_guided_curve_has_a_corner_at_the_plan_of_a_store_after_few_solves(monkeypatch):

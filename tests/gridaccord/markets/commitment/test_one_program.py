@@ -64,7 +64,7 @@ def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.sample(1, keep=[1000, 1001, 1002, 1039, 1073])
+@pytest.mark.sample(1, keep=[1000, 1001, 1002, 1033, 1039, 1073])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
     features, market = draw_market(seed, wider=["feeder", "engine in the feeder"])
