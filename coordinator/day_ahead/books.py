@@ -11,6 +11,7 @@ feeder_day/<name> 0x00 <day>  the FeederDay that a feeder has registered; kept u
 sent/<hash><day>        in a feeder: present for the Models of each resource that it has registered with its parent
 bids/<day>              in a feeder: Models with the bids that share the position of its curve
 released/<day><name>    the first interval in which the resource no longer follows the plan
+failed/<day><feeder>    Failures that a feeder has reported for a sold day; in the feeder itself, without a name
 rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
 orders/<day><number>    Instructions, in the order of their arrival
 derate/<day><start><unit>  the available power that an owner has declared; a unit has its place in the plan
@@ -81,6 +82,9 @@ FEEDER_DAY_KEY = b"feeder_day/"
 JOINT_KEY = b"joint/"
 SHARING_BIDS_KEY = b"bids/"
 PARENT_PLAN_EVENT = "plan_of_parent"
+PARENT_INSTRUCTIONS_EVENT = "instructions_of_parent"
+FAILURES = "day_ahead_failures"
+FAILED_KEY = b"failed/"
 SENT_KEY = b"sent/"
 UNBILLED_KEY = b"unbilled"
 RULES_EVENT = "plan_rules"
@@ -314,6 +318,14 @@ class Release(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Failures(Record):
+    """The letter `day_ahead_failures`: the units of a feeder that have sold power for a day, and now offer none."""
+
+    day: Interval
+    units: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Released(Record):
     """The event `released`: a resource does not follow the plan of a day from the interval `first` on."""
 
@@ -460,6 +472,11 @@ class DayAhead:
         """Return the resources that have left the plan of a day."""
         prefix = RELEASED_KEY + day.encode()
         return [key[len(prefix) :].decode() for key, _ in self.records.items(prefix)]
+
+    def failed_in_feeders(self, day: Interval) -> list[str]:
+        """Return the units that feeders have reported as failed on a sold day, by their names in the joint plan."""
+        entries = self.records.items(FAILED_KEY + day.encode())
+        return [name for _, value in entries for name in Failures.decode(value).units]
 
     def rules(self, day: Interval) -> PlanRules:
         """Return the rules of a planned day."""

@@ -18,6 +18,7 @@ from coordinator.commitment.model import Output
 from coordinator.commitment.storage import power_range_w
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan, PlanRules
 from coordinator.day_ahead.calls import note_standby
+from coordinator.day_ahead.feeder_days import report_failures
 from coordinator.day_ahead.pooling import contribute_at_gate_before_v10
 from coordinator.day_ahead.reserve import hold_reserve
 from coordinator.day_ahead.settling import note_refunds, note_sold_losses, state_reserve
@@ -51,6 +52,7 @@ def fit_offers(context: Context) -> None:
     given = region.offers(gate)
     held = hold_reserve(DayAhead(context.records), planned, gate, given)
     note_standby(DayAhead(context.records), planned, gate, given if region.is_suspended(gate) else {**given, **held})
+    report_failures(context, planned, gate, given)
     note_refunds(region, planned, gate)
     state_reserve(region, planned, gate)
     note_sold_losses(region, planned, gate)

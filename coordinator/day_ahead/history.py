@@ -13,6 +13,7 @@ from coordinator.day_ahead.books import (
     INSTRUCT,
     MODELS,
     PAID_EVENT,
+    PARENT_INSTRUCTIONS_EVENT,
     PARENT_PLAN_EVENT,
     PLAN,
     RELEASED_EVENT,
@@ -102,9 +103,7 @@ class DayAheadHistory:
             own, _ = divided(DayPlan.decode(transaction.content))
             self._add_plan(own)
         elif transaction.kind == INSTRUCT:
-            instructions = Instructions.decode(transaction.content).instructions
-            if planned := self._day_at(instructions[0].start_s):
-                planned.instructions += instructions
+            self._add_instructions(Instructions.decode(transaction.content).instructions)
         elif transaction.kind == DERATES:
             derates = Derates.decode(transaction.content).derates
             if planned := self._day_at(derates[0].start_s):
@@ -113,6 +112,8 @@ class DayAheadHistory:
         for event in receipt.events:
             if event.kind == PARENT_PLAN_EVENT:
                 of_parent += event.payload
+            elif event.kind == PARENT_INSTRUCTIONS_EVENT:
+                self._add_instructions(Instructions.decode(event.payload).instructions)
             elif event.kind == ENCLOSURE_EVENT and (enclosed := Enclosed.decode(event.payload)).kind == FEEDER_DAY:
                 self._by_letter.add(feeder_resource(enclosed.feeder))
             elif event.kind == RULES_EVENT:
@@ -135,6 +136,10 @@ class DayAheadHistory:
                 settled = Settled.decode(event.payload)
                 if self._has_plan(settled.interval):
                     self.settled.setdefault(settled.interval, []).extend(settled.lines)
+
+    def _add_instructions(self, instructions: tuple[Instruction, ...]) -> None:
+        if planned := self._day_at(instructions[0].start_s):
+            planned.instructions += instructions
 
     def _day_at(self, start_s: int) -> PlannedDay | None:
         day = max((day for day in self.days if day.start_s <= start_s), default=None)

@@ -10,6 +10,7 @@ day_ahead_feeder_day  `FeederDay`, from the operator of a bidding feeder
 
 Events
 plan_of_parent     in a feeder: a piece of the `DayPlan` that it has made of its parent's
+instructions_of_parent  in a feeder: `Instructions` that it has taken from its parent
 plan_rules         `PlanRules`
 fitted_offer       `Offers` that replace those that did not follow the plan
 released           `Released`

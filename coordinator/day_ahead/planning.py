@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,8 +14,10 @@ from coordinator.commitment.pricing.result import Priced
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import (
     DERATE_KEY,
+    FAILED_KEY,
     FEEDER_DAY_KEY,
     FEEDER_RESERVE_KEY,
+    INSTRUCT,
     INSTRUCTIONS_KEY,
     JOINT_KEY,
     OTHER_WITHDRAWN_KEY,
@@ -34,6 +36,7 @@ from coordinator.day_ahead.books import (
     WITHDRAWN_KEY,
     DayAhead,
     DayPlan,
+    Instruction,
     Instructions,
     PlanRules,
     Release,
@@ -241,7 +244,8 @@ def _check_priced(region: RegionIntervals, given: DayPlan, priced: Priced, heads
 
 def _forget(context: Context, day: Interval) -> None:
     of_intervals = DERATE_KEY, RANGES_KEY, STANDBY_KEY, FEEDER_RESERVE_KEY
-    for prefix in (PLAN_KEY, JOINT_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY, *of_intervals):
+    of_day = PLAN_KEY, JOINT_KEY, RELEASED_KEY, FAILED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY
+    for prefix in (*of_day, *of_intervals):
         for key, _ in context.records.items(prefix + day.encode()):
             context.records.delete(key)
 
@@ -272,18 +276,45 @@ def release(context: Context, day: Interval, name: str, from_s: int) -> None:
 
 
 def on_instructions(context: Context, content: bytes) -> None:
-    """Note what the operator wants of units in real time. This decides only what their uplift covers."""
+    """Note what the operator wants of units in real time. This decides only what their uplift covers.
+
+    A feeder gets the instructions for its units in a letter.
+    """
     region = RegionIntervals(context)
-    books = DayAhead(context.records)
     instructions = Instructions.decode(content).instructions
     if any(one.for_market for one in instructions) and not Rule.GROSS_DEMAND.applies(context.view):
         raise DecodeError("an instruction is not `for_market` before protocol version 10")
-    length_s = region.parameters.duration_s
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may instruct units")
+    planned = instructed_plan(DayAhead(context.records), instructions)
+    keep_instructions(context, planned, instructions)
+    for feeder in planned.feeders:
+        prefix = name_in_parent(feeder, "")
+        below = (one for one in instructions if one.resource.startswith(prefix))
+        if own := tuple(replace(one, resource=one.resource.removeprefix(prefix)) for one in below):
+            check_for_market(own)
+            enclose(feeder_mail(region, feeder), INSTRUCT, planned.day, Instructions(own).encode())
+
+
+def instructed_plan(books: DayAhead, instructions: Sequence[Instruction]) -> DayPlan:
+    """Return the joint plan of the day of these instructions. Raises Rejected unless that day is sold."""
     planned = books.plan_at(instructions[0].start_s) if instructions else None
     if planned is None or planned.priced is None or not books.rules(planned.day).has(Rule.UPLIFT_FOR_FOLLOWING):
         raise Rejected("not_planned", "give a time in a day that was sold ahead, under version 4 or later")
+    return books.joint_plan(planned.day) or planned
+
+
+def check_for_market(instructions: Sequence[Instruction]) -> None:
+    """Raise Rejected unless a parent may give these instructions. It knows no limit of a feeder, and no new cost."""
+    if any(not one.for_market or one.setpoint_w is not None or one.output is not None for one in instructions):
+        problem = "a region only starts and stops the units of a feeder, for the market"
+        raise Rejected("not_planned", f"{problem}; ask the feeder's operator for any other instruction")
+
+
+def keep_instructions(context: Context, planned: DayPlan, instructions: tuple[Instruction, ...]) -> None:
+    """Store instructions for the units of a sold day. Raises Rejected."""
+    region = RegionIntervals(context)
+    length_s = region.parameters.duration_s
     day = planned.day
     units = {unit.name: unit for unit in planned.assets.units}
     edges_s = range(day.start_s, day.end_s + 1, length_s)
@@ -301,6 +332,7 @@ def on_instructions(context: Context, content: bytes) -> None:
         if instruction.output is not None:
             check_costs(replace(units[name], outputs=(instruction.output,)))
             check_connection(region, name, 0, instruction.output.min_w)
+    content = Instructions(instructions).encode()
     prefix = INSTRUCTIONS_KEY + day.encode()
     sizes = [len(value) for _, value in context.records.items(prefix)]
     if sum(sizes) + len(content) > _INSTRUCTION_BYTES_MAX:

@@ -56,6 +56,7 @@ async def read_day_ahead(region: NodeCalls) -> DayAhead:
         books.MODEL_KEY,
         books.PLAN_KEY,
         books.RELEASED_KEY,
+        books.FAILED_KEY,
         books.INSTRUCTIONS_KEY,
         books.JOINT_KEY,
         books.FEEDER_DAY_KEY,

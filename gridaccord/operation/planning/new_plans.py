@@ -46,6 +46,7 @@ _OF_REGION = (
     PREFIX + SCHEDULED_KEY,
     PREFIX + region_grids.PLANNED_KEY,
     books.PREFIX + books.RELEASED_KEY,
+    books.PREFIX + books.FAILED_KEY,
 )
 _OF_HUB = (board.PREFIX + board.RULES_KEY, board.PREFIX + board.DAY_KEY, hub_books.PREFIX + BREAKER_KEY)
 _Grid = tuple[tuple[GridChange, ...], tuple[str, ...]]
@@ -122,13 +123,15 @@ class NewPlans:
         on_chain = await read_day_ahead(planner.calls)
         called = await self._called(views, on_chain)
         span = called or _next_rest(region, on_chain)
-        if span is None or (running := on_chain.plan_at(span.start_s)) is None:
+        if span is None or (own := on_chain.plan_at(span.start_s)) is None:
             return None
-        # On a day that is sold, feeders keep their positions. On any other, their units get a new plan too.
-        running = running if running.priced else on_chain.joint_plan(running.day) or running
+        running = on_chain.joint_plan(own.day) or own
         course = await Course.read(planner.calls, region, on_chain, span)
+        # The region has no schedules of its feeders' units, so their states follow from the joint plans.
+        course = replace(course, plans=[on_chain.joint_plan(planned.day) or planned for planned in course.plans])
         failed = {*self._reported(running, views), *on_chain.released_names(running.day)}
-        failed.update(_units_without_offers(running, course) if running.priced else ())
+        if running.priced:
+            failed.update(_units_without_offers(own, course), on_chain.failed_in_feeders(running.day))
         facts = _Facts(frozenset(failed), _grids(views, span, running.assets.duration_s))
         failure = self._failure if self._failure and self._failure.span.end_s == span.end_s else None
         if failure and not called and (failure.span, failure.facts) == (span, facts):
@@ -200,10 +203,16 @@ class NewPlans:
 
 def _next_rest(region: RegionIntervals, on_chain: DayAhead) -> Interval | None:
     """Return the part of a planned day that begins with the first period whose gate leaves time for a plan."""
-    from_s = max(region.first_open_s, int(time.time()) + region.parameters.gate_closure_s + NEEDED_S)
-    for day in (day for day in on_chain.days() if day.end_s > from_s):
-        planned = on_chain.plan(day)
+    closure_s = region.parameters.gate_closure_s
+    for day in on_chain.days():
+        planned = on_chain.joint_plan(day)
         assert planned is not None
+        # The plan must reach the feeders too. Their gates close earlier, but by less than an interval.
+        of_feeders = (
+            sent.gate_closure_s for name, sent in on_chain.feeder_days(day).items() if name in planned.feeders
+        )
+        earliest_s = min(max([closure_s, *of_feeders]), closure_s + region.parameters.duration_s)
+        from_s = max(region.first_open_s, int(time.time()) + earliest_s + NEEDED_S)
         if first := next((period for period in planned.intervals if period.start_s >= from_s), None):
             is_next = first.start_s < from_s + first.duration_s or first.start_s == region.first_open_s
             return Interval(first.start_s, day.end_s - first.start_s) if is_next else None

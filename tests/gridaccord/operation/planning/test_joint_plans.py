@@ -9,11 +9,14 @@ import pytest
 import gridaccord as ga
 from coordinator.day_ahead.books import (
     FEEDER_DAY,
+    INSTRUCT,
     PAID_EVENT,
     PLAN,
     RELEASE,
     SETTLED_EVENT,
     DayAhead,
+    Instruction,
+    Instructions,
     Release,
     Settled,
     SidePayments,
@@ -28,7 +31,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.statements import executed_transactions
-from tests.gridaccord.operation.planning.support import FILES, REGIONS, M, hours, pilot, series, sold_mw, write
+from tests.gridaccord.operation.planning.support import FILES, REGIONS, M, at, hours, pilot, series, sold_mw, write
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 
@@ -225,6 +228,97 @@ def test_gateways_plan_the_day_again_when_the_plant_of_a_feeder_fails(tmp_path):
         assert live.plan_at("town", 1).plan.units[0].on[:2] == (True, True)
         assert live.plan_at("town", 0).day == live.plan_at("village", 0).day == hours(0, 1)
         assert not live.alerts()
+
+
+def sold_by_gateways(live):
+    """Let the gateways sell the day, and return the village's plan."""
+    for region in ("village", *REGIONS):
+        live.start_gateway(region)
+    own = live.planned("village", 0)
+    live.until(lambda: live.round() < 0)
+    return own
+
+
+def instructions(live, region):
+    with live.view(region, region) as view:
+        return DayAhead.of(view).instructions(DAY)
+
+
+def for_market(name, first_hour, end_hour, on=True):
+    return Instruction(name, at(first_hour), at(end_hour), on, for_market=True)
+
+
+PEAK = series([1.6] * 4)
+"""Hydro lacks 0.5 MW in each hour."""
+DIESEL = {
+    "units.csv": county()["units.csv"] + "diesel,green,oil,0.3,0.8,\n",
+    "cost_polynomials.csv": county()["cost_polynomials.csv"] + "diesel,0,120\n",
+    "commitment/units.csv": county()["commitment/units.csv"] + "diesel,1,false\n",
+    "commitment/starts.csv": county()["commitment/starts.csv"] + "diesel,7\n",
+}
+FAILED = {"unit-chp": Curve(0, ())}
+
+
+def test_on_a_sold_day_the_town_replaces_the_plant_of_a_feeder_until_it_is_back(tmp_path):
+    with village(tmp_path, county() | PEAK) as live:
+        own = sold_by_gateways(live)
+        assert sold_mw(own, "unit-chp") == [0.5] * 4
+        clear(live, 0, town_mw=1.1, **FAILED)
+        assert live.until(lambda: instructions(live, "town")) == [for_market("unit-engine", 1, 4)]
+        live.until(lambda: live.round() < 0)
+        clear(live, 1, town_mw=1.1)
+        # The engine must run for two hours.
+        assert live.until(lambda: instructions(live, "town")[1:]) == [for_market("unit-engine", 3, 4, on=False)]
+        assert live.plan_at("village", 0) == own
+        assert not instructions(live, "village")
+        assert not live.alerts()
+
+
+def test_on_a_sold_day_a_feeder_starts_its_own_unit_if_that_is_cheaper_and_pays_its_start(tmp_path):
+    with village(tmp_path, county() | PEAK | DIESEL) as live:
+        sold_by_gateways(live)
+        clear(live, 0, town_mw=1.1, **FAILED)
+        assert live.until(lambda: instructions(live, "village")) == [for_market("unit-diesel", 1, 4)]
+        assert instructions(live, "town") == [for_market("feeder-village/unit-diesel", 1, 4)]
+        running = {"unit-diesel": Curve(300_000, (Step(500_000, 120 * M),))}
+        for hour in (1, 2, 3):
+            assert clear(live, hour, town_mw=1.6, **FAILED, **running)["unit-diesel"].power_w == 500_000
+        live.skip_to(5)
+        (paid,) = live.until(lambda: events(live, "village", PAID_EVENT, SidePayments))
+        # The diesel sets the price, so only its start is left.
+        assert {line.resource: line.amount for line in paid.lines}["unit-diesel"] == 7 * M
+        (refund,) = live.until(lambda: events(live, "town", REFUNDED_EVENT, RefundedUplift))
+        assert refund.amounts_micro == (("feeder-village", sum(line.amount for line in paid.lines if line.resource)),)
+    assert_ledgers_verify(live)
+
+
+def test_a_parent_only_starts_and_stops_units_in_open_intervals_that_the_feeder_has_not_instructed(tmp_path):
+    with village(tmp_path, county() | PEAK | DIESEL) as live:
+        plan_all(live)
+        start = for_market("feeder-village/unit-diesel", 0, 4)
+        for other in (replace(start, for_market=False), replace(start, setpoint_w=400_000)):
+            sending = NodeCalls(live.programs.home("town"), "town").send(INSTRUCT, Instructions((other,)).encode())
+            assert live.call("town", sending).code == "not_planned"
+        local = Instruction("unit-diesel", at(2), at(3), on=False)
+        live.send("village", INSTRUCT, Instructions((local,)))
+        live.skip_to(0)
+        live.send("village", TARGET, hours(0, 1))
+        live.send("town", INSTRUCT, Instructions((start,)))
+        taken = live.until(lambda: instructions(live, "village")[1:])
+        assert taken == [for_market("unit-diesel", 1, 2), for_market("unit-diesel", 3, 4)]
+
+
+def test_a_new_plan_begins_late_enough_for_the_gate_of_a_feeder(tmp_path):
+    with village(tmp_path, county() | PEAK, opening_s=300) as live:
+        for region in ("village", *REGIONS):
+            live.start_gateway(region, day_ahead=False)
+        live.planned("village", 0)
+        live.until(lambda: live.round() < 0)
+        clear(live, 0)
+        assert registered(live).gate_closure_s > 200
+        live.skip_to(1 - 200 / 3600)
+        live.send("village", RELEASE, Release("unit-chp"))
+        assert live.until(lambda: (day := live.plan_at("village", 3).day) != DAY and day) == hours(2, 2)
 
 
 def test_a_plan_says_that_a_feeder_with_rules_has_not_registered(tmp_path):
