@@ -107,13 +107,21 @@ class Models(Record):
 
     def singles(self) -> dict[str, Models]:
         """Return the models of each resource, by its name."""
-        none = replace(self.assets, units=(), stores=())
+        none = self.with_only(()).assets
         found = {one.name: Models(self.day, replace(none, units=(one,))) for one in self.assets.units}
         found |= {one.name: Models(self.day, replace(none, stores=(one,))) for one in self.assets.stores}
-        found |= {one.name: Models(self.day, none, (one,)) for one in self.bids}
+        found |= {one.name: self.with_only((one,)) for one in self.bids}
         return found | {
             one.name: replace(found[one.name], holders=(replace(one, counts_for=()),)) for one in self.holders
         }
+
+    def with_only(self, bids: tuple[Bid, ...]) -> Models:
+        """Return the same day with these bids, and nothing else."""
+        return Models(self.day, replace(self.assets, units=(), stores=()), bids)
+
+    def named(self, names: Container[str]) -> Models:
+        """Return the models of these resources."""
+        return self.selected(lambda name: name if name in names else None)
 
     def selected(self, new_name: Callable[[str], str | None]) -> Models:
         """Return the models of the resources that get a new name."""

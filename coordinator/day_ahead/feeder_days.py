@@ -17,7 +17,6 @@ from dataclasses import replace
 from hashlib import sha256
 from itertools import batched, groupby
 
-from coordinator.commitment.model import Assets
 from coordinator.commitment.pricing.result import Bid
 from coordinator.day_ahead.books import (
     FAILED_KEY,
@@ -80,19 +79,15 @@ def on_feeder_day(context: Context, content: bytes) -> None:
         raise Rejected("too_early", f"region {parent.name} lacks protocol version 10; wait for its upgrade")
     _check_form(region, given)
     models = given.models
-    sharing = _only_bids(models, given.bids)
+    sharing = models.with_only(given.bids)
     check_sold(models + sharing)
     check_registered(DayAhead(context.records), models + sharing, is_priced=given.is_priced)
     for prefix in (SENT_KEY, SHARING_BIDS_KEY):
         forget_past(context, prefix)
-    for single in (*models.singles().values(), _only_bids(models, (given.curve(""),))):
+    for single in (*models.singles().values(), models.with_only((given.curve(""),))):
         context.records.put(_sent_key(single), b"\x01")
     context.records.put(SHARING_BIDS_KEY + models.day.encode(), sharing.encode())
     enclose(mail, FEEDER_DAY, models.day, replace(given, bids=()).encode())
-
-
-def _only_bids(models: Models, bids: tuple[Bid, ...]) -> Models:
-    return Models(models.day, Assets(models.assets.count, models.assets.duration_s, (), ()), bids)
 
 
 def _sent_key(single: Models) -> bytes:
@@ -108,7 +103,7 @@ def _check_form(region: RegionIntervals, given: FeederDay) -> None:
     for unit in models.assets.units:
         check_costs(unit)
     curves = (Bid(f"curve {place}", (curve,)) for place, curve in enumerate(dict.fromkeys(given.rest)))
-    check_sold(_only_bids(models, tuple(curves)))
+    check_sold(models.with_only(tuple(curves)))
     if len(given.rest) < models.assets.count or (not given.is_priced and (models.bids or models.holders or given.bids)):
         raise Rejected("bad_model", "give a curve for each interval, and bids only for a day with prices")
 
@@ -228,7 +223,7 @@ def _take_plan(context: Context, given: DayPlan) -> None:
         raise Rejected("bad_plan", "the result must end with the feeder's curve")
 
     def check_models() -> None:
-        curve = [_only_bids(given.models, priced.book.bids[-1:])] if priced else []
+        curve = [given.models.with_only(priced.book.bids[-1:])] if priced else []
         if any(context.records.get(_sent_key(single)) is None for single in (*given.models.singles().values(), *curve)):
             raise Rejected("other_model", "the feeder has registered no such model for this day")
 

@@ -208,7 +208,7 @@ class DayInPlanning:
         if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
             problem = "[store is|stores are] not planned, because [it has|they have] failed or [has|have] a strategy"
             self.warnings.append(codes.RESOURCE_NOT_PLANNED.counted(problem, unplanned))
-        assets = _only(expected.assets, self._owned.keys() - unplanned)
+        assets = Models(self._request.day, expected.assets).named(self._owned.keys() - unplanned).assets
         expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
 
         def ask(name: str, period: int, cost: Curve) -> Curve:
@@ -330,7 +330,7 @@ class DayInPlanning:
             self.warnings.append(codes.FEEDER_NOT_FORECAST.counted(problem, lacking))
         left_out = {*request.without}.union(*unfit.values())
         self._selling = {name: self._site_of[name] for name in names if name not in left_out}
-        self._assets = _only(assets, self._selling)
+        self._assets = Models(request.day, assets).named(self._selling).assets
         day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
         day = self._with_feeders(day)
         if day.reserves:
@@ -433,8 +433,3 @@ class DayInPlanning:
 def _requires_reserve(day: RegionDay) -> bool:
     requirements = day.reserves.requirements if day.reserves else ()
     return any(day.reserve_w) or any(any(reserve.required_w) for reserve in requirements)
-
-
-def _only(assets: Assets, names: Collection[str]) -> Assets:
-    units = tuple(unit for unit in assets.units if unit.name in names)
-    return replace(assets, units=units, stores=tuple(store for store in assets.stores if store.name in names))

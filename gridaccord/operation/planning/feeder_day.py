@@ -94,7 +94,7 @@ class FeederInPlanning(DayInPlanning):
         flexible = {bid.name for bid in registered.bids if any(output.steps for output in bid.outputs)}
         names = {*names_of(day.assets)} | (self._selling.keys() & holding & flexible)
         models = replace(registered, assets=day.assets, holders=registered.holders if is_priced else ())
-        models = models.selected(lambda name: name if name in names else None)
+        models = models.named(names)
         self._check_carriers(names)
         without_assets = replace(day, assets=Assets(day.assets.count, self._period_s, (), ()))
         ahead = self._forecast.looking_ahead(without_assets, len(self._horizon) - day.assets.count).ahead
