@@ -6,15 +6,18 @@ import asyncio
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from coordinator.day_ahead import board
 from coordinator.day_ahead.board import Board
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.network.day_ahead_calls import read_day_ahead
+from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead
+from coordinator.node.setup.errors import CallFailed
 from gridaccord.operation import codes
 from gridaccord.operation.planning.day import Request, Result
 from gridaccord.operation.planning.forecast import Forecast
@@ -26,11 +29,13 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 
 _RETRY_S = 60.0
+_LOOK_S = 1.0
 NEEDED_S = 120
 """A late plan begins with an interval whose gate stays open this long."""
 WAITING_SHARE = 0.75
 """A region waits for others for this share of the time until the gate. It needs the rest to plan by itself."""
 _TOO_LATE = "the gateway was too late for its first gate"
+_NOT_SENT = "the parent has sent none; check that its operator's gateway runs, with the same section `plan`"
 
 
 class Skipped(NamedTuple):
@@ -54,7 +59,9 @@ class DailyPlanner:
         self._first_try_s: dict[Interval, float] = {}
         self.skipped: Skipped | None = None
         """The next time that the operator could not plan. It may be over."""
-        self._cause_of_delay = _TOO_LATE
+        self._usual_cause = _TOO_LATE if planner.can_set_plans else _NOT_SENT
+        self._cause_of_delay = self._usual_cause
+        self._awaits_parent = False
 
     @property
     def is_due(self) -> bool:
@@ -77,7 +84,7 @@ class DailyPlanner:
         except GridAccordError as error:
             self._cause_of_delay = str(error)
             raise
-        self._cause_of_delay = _TOO_LATE
+        self._cause_of_delay = self._usual_cause
 
     async def _plan_due_days(self) -> AsyncIterator[tuple[str, Result]]:
         self._next_s = time.time() + self._retry_s
@@ -99,7 +106,8 @@ class DailyPlanner:
         from_s = max(free_s, now_s + region.parameters.gate_closure_s + needed_s)
         first = timetable.day_at(from_s)
         days = [day for day in (first, timetable.day_at(first.end_s)) if timetable.due_s(day) <= now_s]
-        unplanned_s = _unplanned_s(books.days(), max(now_s, region.parameters.opens_s)) if is_operator else range(0)
+        needs_plans = is_operator or self._awaits_parent
+        unplanned_s = _unplanned_s(books.days(), max(now_s, region.parameters.opens_s)) if needs_plans else range(0)
         if not days:
             self._skip(unplanned_s, from_s, self._cause_of_delay)
             self._next_s = timetable.due_s(first)
@@ -119,8 +127,10 @@ class DailyPlanner:
                 self._skip(unplanned_s, span.start_s if span else part.end_s, self._cause_of_delay)
             if span is None or span == self._finished:
                 continue
+            request = replace(self._request(fitted, span, timetable, views), after=after)
+            earlier_s = range(max(free_s, part.start_s), span.start_s) if is_operator else range(0)
             try:
-                result = await self._planner.plan(replace(self._request(fitted, span, timetable, views), after=after))
+                result = await self._plan_unless_begun(request, earlier_s)
             except GridAccordError as error:
                 # The next day must not wait for the rest of this one, which a new forecast may lack.
                 if day == days[-1]:
@@ -129,10 +139,46 @@ class DailyPlanner:
                 start = timetable.local(part.start_s).isoformat()
                 warnings.append(codes.DAY_NOT_PLANNED(f"the day before stays without a plan: {error}", [start]))
                 continue
+            if result is None:
+                self._next_s = 0.0
+                return
             self._finished = span
+            self._awaits_parent = result.awaits_parent
             result = replace(result, diagnostics=(*result.diagnostics, *warnings))
             yield timetable.local(span.start_s).isoformat(), result
         self._next_s = min(self._next_s, timetable.due_s(timetable.day_at(days[-1].end_s)))
+
+    async def _plan_unless_begun(self, request: Request, earlier_s: range) -> Result | None:
+        """Plan a day, or return None as soon as another region waits for a longer rest that begins in `earlier_s`.
+
+        Late gateways can choose different rests before either has joined on the hub. Each would then plan alone.
+        """
+        if not earlier_s:
+            return await self._planner.plan(request)
+        planning = asyncio.create_task(self._planner.plan(request))
+        watching = asyncio.create_task(self._await_longer_rest(request.day, earlier_s))
+        try:
+            await asyncio.wait([planning, watching], return_when=asyncio.FIRST_COMPLETED)
+            if planning.done():
+                return planning.result()
+            watching.result()
+        finally:
+            planning.cancel()
+            watching.cancel()
+        await HubRounds(self._planner.hub, self._planner.region, request.day).leave()
+        return None
+
+    async def _await_longer_rest(self, span: Interval, earlier_s: range) -> None:
+        """Return once a longer rest is open to join, unless the rounds of this span have begun with other regions."""
+        has_begun = False
+        while True:
+            await asyncio.sleep(_LOOK_S)
+            with suppress(CallFailed):
+                days = Board.of(await self._planner.hub.view(board.PREFIX + board.DAY_KEY)).days()
+                has_begun |= span in days and days[span].round > 0
+                joinable = (day for day, rounds in days.items() if day.end_s == span.end_s and not rounds.round)
+                if not has_begun and any(day.start_s in earlier_s for day in joinable):
+                    return
 
     def _skip(self, unplanned_s: range, until_s: int, cause: str) -> None:
         """Note that no plan will begin before `until_s`. A time that is noted already keeps its cause."""

@@ -101,6 +101,8 @@ class Result:
     misses: bool = False
     views: Views | None = field(default=None, compare=False, repr=False)
     """The chains from which a new plan was made."""
+    awaits_parent: bool = False
+    """Whether a feeder has sent its parent resources to plan."""
 
     @property
     def warnings(self) -> list[str]:

@@ -58,6 +58,7 @@ class FeederPlanner(Planner):
         day = await asyncio.to_thread(FeederInPlanning, self.calls.organization, terms, request, course, self.say)
         request.approve(day.warnings)
         await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
+        sent = None
         if self.calls.organization == region.parameters.operator:
             # The parent's operator waits only as long for this feeder.
             await self._await_owners(day, request.owners_wait_s / 2)
@@ -67,4 +68,5 @@ class FeederPlanner(Planner):
         if existing:
             message = f"the day keeps its plan until the operator of region {terms.parent.name} runs `plan --again`"
             day.warnings.append(codes.REGISTERED_AFTER_PLAN(message, [self.region]))
-        return Result(day.models, diagnostics=tuple(day.warnings))
+        awaits_parent = bool(sent and sent.models.singles())
+        return Result(day.models, diagnostics=tuple(day.warnings), awaits_parent=awaits_parent)

@@ -12,11 +12,14 @@ from coordinator.node.api.alerts import Kind
 from gridaccord.operation.gateway.day_planning import DayPlanning
 from gridaccord.operation.gateway.plan import plan as described
 from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.operation.planning.daily import NEEDED_S
+from gridaccord.operation.planning.planner import Planner
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.settings import read_settings
 from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.operation.planning.support import (
+    HOUR_S,
     REGIONS,
     RESERVE,
     STORES,
@@ -146,6 +149,33 @@ def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path
         assert "to 2030-03-30T01:00:00+00:00 (the gateway was too late for its first gate): keep the gateway" in alert
         live.skip_to(2)
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
+
+
+@pytest.mark.parametrize("delays_s", [{"upland": 4, "town": 0}, {"upland": 0, "town": 4}], ids=["joined", "preparing"])
+def test_late_gateways_that_choose_different_rests_of_a_day_plan_together(tmp_path, monkeypatch, delays_s):
+    """The upland starts just in time for the third hour, and the town just too late. Then both prepare for a while."""
+    chosen = []
+    plan = Planner.plan
+
+    async def slow_plan(planner, request):
+        chosen.append((planner.region, request.day))
+        if len(chosen) <= len(REGIONS):
+            while len(chosen) < len(REGIONS):
+                await asyncio.sleep(0.1)
+            await asyncio.sleep(delays_s[planner.region])
+        return await plan(planner, request)
+
+    monkeypatch.setattr(Planner, "plan", slow_plan)
+    with pilot(tmp_path, CALM, first_hour=1.9) as live:
+        live.start_gateway("upland")
+        live.until(lambda: chosen)
+        live.skip_to(2 - (NEEDED_S - 1) / HOUR_S)
+        live.start_gateway("town")
+        plans = [live.planned(region, 3) for region in REGIONS]
+        assert chosen[:2] == [("upland", hours(2, 2)), ("town", hours(3, 1))]
+        assert [(planned.day, len(planned.priced.terms.regions)) for planned in plans] == [(hours(2, 2), 2)] * 2
+        live.until(lambda: live.round() < 0)
+        assert not live.alerts()
 
 
 @pytest.mark.heavy

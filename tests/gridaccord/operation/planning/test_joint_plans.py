@@ -1,5 +1,6 @@
 """A village that bids in the town registers its units in the town's plan, and gets its part of that plan back."""
 
+import asyncio
 import json
 import random
 from dataclasses import replace
@@ -21,11 +22,14 @@ from coordinator.day_ahead.books import (
     Settled,
     SidePayments,
 )
+from coordinator.day_ahead.history import DayAheadHistory
 from coordinator.interval.chain.region import OFFERS, TARGET, RegionIntervals
+from coordinator.interval.chain.region.enclosures import ENCLOSURE_EVENT
 from coordinator.interval.chain.region.feeder_uplift import REFUNDED_EVENT, RefundedUplift
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.ledger.machine import accounts
 from coordinator.market.offers import Step
+from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.run_ledgers import LEDGER
@@ -256,6 +260,9 @@ DIESEL = {
     "commitment/units.csv": county()["commitment/units.csv"] + "diesel,1,false\n",
     "commitment/starts.csv": county()["commitment/starts.csv"] + "diesel,7\n",
 }
+NO_RULES = {
+    name: FILES[name] for name in ("units.csv", "cost_polynomials.csv", "commitment/units.csv", "commitment/starts.csv")
+}
 FAILED = {"unit-chp": Curve(0, ())}
 
 
@@ -319,6 +326,37 @@ def test_a_new_plan_begins_late_enough_for_the_gate_of_a_feeder(tmp_path):
         live.skip_to(1 - 200 / 3600)
         live.send("village", RELEASE, Release("unit-chp"))
         assert live.until(lambda: (day := live.plan_at("village", 3).day) != DAY and day) == hours(2, 2)
+
+
+@pytest.mark.parametrize("has_plant", [True, False])
+def test_a_feeder_with_a_plant_alerts_if_its_parent_sends_no_plan(tmp_path, has_plant):
+    with village(tmp_path, county() if has_plant else county() | NO_RULES) as live:
+        live.start_gateway("village", day_ahead=False)
+        live.until(lambda: registered(live))
+        assert not live.alerts(Kind.MISSED_PLAN)
+        live.skip_to(0.1)
+        live.run(asyncio.sleep(6))
+        assert ("(the parent has sent none)" in live.alerts(Kind.MISSED_PLAN)) == has_plant
+
+
+def test_the_verifier_trusts_the_bid_of_a_feeder_only_after_its_letter(tmp_path):
+    with village(tmp_path, county()) as live:
+        plan_all(live)
+        ledger = Home(live.programs.home("town")).chain_folder("town") / LEDGER
+        executed = [
+            (transaction, receipt) for transaction, receipt in executed_transactions(ledger) if not receipt.code
+        ]
+
+    def offered(dropped_kind):
+        history = DayAheadHistory()
+        for transaction, receipt in executed:
+            events = tuple(event for event in receipt.events if event.kind != dropped_kind)
+            history.add(transaction, replace(receipt, events=events))
+        assert "feeder-village" in history.days[DAY].planned.models.singles()
+        return history.days[DAY].offered
+
+    assert "feeder-village" in offered(None)
+    assert "feeder-village" not in offered(ENCLOSURE_EVENT)
 
 
 def test_a_plan_says_that_a_feeder_with_rules_has_not_registered(tmp_path):
