@@ -16,12 +16,12 @@ curves        piecewise linear curves of costs and emissions
 varying       the quantities that may vary in time, the case of one interval, and costs with a price of CO2
 validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
-pickup        how running units replace the power that an outage takes from their island
+pickup        the rule by which units replace the power that an outage takes from their island
 dc            the linear (DC) power flow model in integers
 shifters      gives a phase shifter a link, so that the market can choose its angle
 load_sites    gives the loads at a feeder's bus a site of their own, so that they have their own price
 terminals     gives a unit or a link a branch of its own, so that the market can secure its outage
-lost_infeed   the outages that take power from an island, and the flows after them
+lost_infeed   the outages that take power from an island, and the parts that they cut off
 budgets       finds out whether a limit that the market ignores, such as one on CO2, holds anyway
 plausibility  checks for values that are probably wrong, such as kW instead of MW
 copies        copies of a case with other sizes, ids or base power, and the case that joins them

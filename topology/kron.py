@@ -112,6 +112,10 @@ class KronReduction(LaplacianReduction):
         """
         return np.asarray(self._interior_ends @ self._solve(self._interior_ends[branches].toarray().T))
 
+    def interior_flows(self, injection: FloatArray) -> FloatArray:
+        """Return the flow on every line for each column of bus injections, at fixed boundary angles."""
+        return np.asarray(self._interior_ends @ self._solve(injection[self._interior]))
+
     @cached_property
     def _interior_ends(self) -> sp.csr_matrix:
         return sp.csr_matrix(self._all_ends[:, self._interior])

@@ -1,192 +1,153 @@
 """The outages that take power from an island: those of units and links, and those that cut off a part.
 
-Units replace the power by the rule in `topology.pickup`. The flows after such an outage are linear in the flows before
-it, as long as the same units run and the same units reach their limits. The market uses these linear pieces as limits.
+Each is one of the `joint_outages` of a network. Units replace the lost power by the rule in `topology.pickup`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, FlowSum, PowerTransferFactors, component_labels, outages_by_name, splitting_branches
-from topology.grid import Grid
-from topology.pickup import RUNNING_W, Responders, stays_supplied
+from topology.dc import DcNetwork, JointOutage, component_labels, outages_by_name, splitting_branches
+from topology.grid import Grid, Terminal
+from topology.pickup import stays_supplied
 from topology.units import W_PER_MW
 
+_NONE = np.zeros(0, dtype=np.int64)
 
-@dataclass(frozen=True)
-class OutageSum(FlowSum):
-    """A limit on the flow of a `line` after an `outage`. The flow is the sum plus `offset_w`.
 
-    `factor` is the weight of the first failing branch.
+class LostInfeed(NamedTuple):
+    """One outage. `failing` has the positions of its branches, and the next four fields have an entry for each.
+
+    `sign` is 1 if the branch's flow leaves a part that is cut off, and -1 if it enters one. `end_bus` is then the end
+    that stays supplied. `other_end` has the place of the second terminal of a link without losses, or else -1. The flow
+    of a branch that `is_opened` finds another way. `cut_off_lines` are the other branches that lose their supply.
     """
 
-    line: str
-    outage: str
-    factor: float
-    offset_w: int
+    name: str
+    failing: IntArray
+    sign: IntArray
+    end_bus: IntArray
+    other_end: IntArray
+    is_opened: BoolArray
+    cut_off_lines: IntArray = _NONE
 
-    @property
-    def label(self) -> str:
-        return self.name
+    @staticmethod
+    def of_terminals(name: str, terminals: Sequence[Terminal], failing: IntArray, end_bus: IntArray) -> LostInfeed:
+        """Return the outage of these terminals alone, given the positions of their branches and of their real buses."""
+        other_end = _other_ends([terminal.id for terminal in terminals], terminals)
+        return LostInfeed(name, failing, np.ones_like(failing), end_bus, other_end, np.zeros(len(failing), np.bool_))
 
+    def lost_per_flow(self, island_of_bus: IntArray) -> IntArray:
+        """Return the power that the island of each `end_bus` loses, for each W on the failing branch.
 
-class Linear(NamedTuple):
-    """The power `weights @ flow_w + offset_w`, with a weight for each branch."""
-
-    weights: FloatArray
-    offset_w: float
-
-
-class LostInfeed:
-    """One outage, with the positions of its `failing` branches. Each responder must have a terminal."""
-
-    def __init__(
-        self,
-        name: str,
-        network: DcNetwork,
-        failing: IntArray,
-        is_supplied: BoolArray,
-        intact: PowerTransferFactors | None,
-    ) -> None:
-        """The factors of the `intact` grid are given if the outage opens no loop, because they then still hold."""
-        self.name = name
-        self.network = network
-        self.failing = failing
-        self.is_supplied = is_supplied
-        self._intact = intact
-        buses = np.append(network.from_bus[failing], network.to_bus[failing])
-        # A failed branch leaves its flow at its start, and that power is lacking at its end.
-        self.end_bus = buses[is_supplied[buses]]
-        self.end_line = np.tile(failing, 2)[is_supplied[buses]]
-        self.end_sign = np.repeat([1.0, -1.0], len(failing))[is_supplied[buses]]
-        self.islands: list[int] = np.unique(network.components[self.end_bus]).tolist()
-        self.carries_on = is_supplied[network.from_bus]
-        """True for each branch that still carries power."""
-        self.carries_on[failing] = False
-
-    @cached_property
-    def transfer(self) -> PowerTransferFactors:
-        return self._intact or PowerTransferFactors(self.network.without_branches(self.failing))
-
-    def ptdf(self, line: int) -> FloatArray:
-        """Return the flow on a line after the outage, per W of injection at each bus."""
-        network = self.network
-        pull = np.zeros(network.bus_count)
-        pull[network.from_bus[line]] += network.susceptance_w_per_rad[line]
-        pull[network.to_bus[line]] -= network.susceptance_w_per_rad[line]
-        return self.transfer.solve(pull)
+        A link without losses takes no power from an island that has both of its ends.
+        """
+        island = island_of_bus[self.end_bus]
+        return np.where((self.other_end >= 0) & (island[self.other_end] == island), 0, self.sign)
 
 
-class Response:
-    """The pick-up in one island after an outage, at given flows. `missing_w` is the power that finds no room."""
-
-    def __init__(self, outage: LostInfeed, island: int, units: Responders, flow_w: FloatArray) -> None:
-        network = outage.network
-        self.outage = outage
-        self._units = units
-        self._unit_line = terminal_lines(network, units)
-        self._ends = network.components[outage.end_bus] == island
-        self._at_ends_w = (outage.end_sign * flow_w[outage.end_line])[self._ends]
-        self._power_w = flow_w[self._unit_line]
-        self.lost_w = -float(self._at_ends_w.sum())
-        self.remains = outage.is_supplied[units.bus] & (network.components[units.bus] == island)
-        self._picked_up_w = units.picked_up_w(self.lost_w, self._power_w, self.remains)
-        self.missing_w = abs(self.lost_w - float(self._picked_up_w.sum()))
-        self.island = island
-
-    def moved_w(self) -> FloatArray:
-        """Return the change of each branch's flow. No power may be missing."""
-        network = self.outage.network
-        injection_w = np.zeros(network.bus_count)
-        injection_w[self._units.bus] = self._picked_up_w
-        np.add.at(injection_w, self.outage.end_bus[self._ends], self._at_ends_w)
-        angle_rad = self.outage.transfer.solve(injection_w)
-        return np.asarray(network.susceptance_w_per_rad * (angle_rad[network.from_bus] - angle_rad[network.to_bus]))
-
-    def flow_after(self, line: int) -> Linear:
-        """Return the linear piece of a line's flow after the outage."""
-        ptdf = self.outage.ptdf(line)
-        room_w = self._room_w()
-        is_free = room_w > np.abs(self._picked_up_w) + RUNNING_W
-        if room_w.any():
-            is_free[np.argmax(room_w / self._units.share)] = True
-            # The units below their limits balance every other change, so they are the slack of the factors.
-            ptdf -= np.average(ptdf[self._units.bus], weights=self._units.share * is_free)
-        linear = self._linear(ptdf, (room_w > 0) & ~is_free)
-        linear.weights[line] += 1
-        return linear
-
-    def missing(self) -> Linear:
-        """Return the linear piece of `missing_w`: the lost power, less the room of the running units."""
-        return self._linear(np.full(self.outage.network.bus_count, -np.sign(self.lost_w)), self._room_w() > 0)
-
-    def _room_w(self) -> FloatArray:
-        """A unit that is full before the outage gets no term in a limit, and so keeps the price of its bus."""
-        room_w = self._units.room_w(self.lost_w, self._power_w)
-        return np.asarray(room_w * (self.remains & self._units.is_running(self._power_w) & (room_w > RUNNING_W)))
-
-    def _linear(self, factor: FloatArray, fills_up: BoolArray) -> Linear:
-        """Return the sum of factor * change of injection, for the failed branches and the units that fill up."""
-        outage = self.outage
-        weights = np.zeros(outage.network.branch_count)
-        np.add.at(weights, outage.end_line[self._ends], (outage.end_sign * factor[outage.end_bus])[self._ends])
-        # A unit that fills up changes by its limit less its power.
-        of_units = factor[self._units.bus] * fills_up
-        weights[self._unit_line] -= of_units
-        limit_w = self._units.highest_w if self.lost_w >= 0 else self._units.lowest_w
-        return Linear(weights, float(of_units @ limit_w))
-
-
-def terminal_lines(network: DcNetwork, units: Responders) -> IntArray:
-    """Return the branch whose flow is each unit's power."""
-    return units.bus - network.real_bus_count + network.real_branch_count
-
-
-def lost_infeeds(grid: Grid, network: DcNetwork) -> list[LostInfeed]:
-    """Return the selected outages after which units must pick up. A grid without terminals has none.
-
-    An outage of branches alone counts if the input names it, and it cuts off any bus. With `units` in `security`,
-    each outage counts that cuts off a producer.
-    """
-    if not network.terminals or network.security is None:
+def lost_infeeds(network: DcNetwork) -> list[LostInfeed]:
+    """Return the outages of a whole network or a region that take power from an island."""
+    if network.security is None or not (network.terminals or any(joint.cut_off for joint in network.joint_outages)):
         return []
-    is_bridge = splitting_branches(network)
-    intact = PowerTransferFactors(network)
-    demand_w = np.rint([demand_mw * W_PER_MW for demand_mw in grid.usual_demand_mw.values()])
-    plants = [grid.bus_position[unit.bus] for unit in grid.producers if "units" in grid.security]
-    island = dict(zip(network.bus_ids, network.components.tolist(), strict=True))
-    # A link without losses inside one island takes no power from that island.
-    infeeds = {terminal.id for terminal in network.terminals if island[terminal.id] != island.get(terminal.other_end)}
-    takes_power = np.array([branch in infeeds for branch in network.branch_ids])
-    named = outages_by_name(grid)
-    may_count = np.array([bool(plants) or branch in named for branch in network.branch_ids])
+    line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
+    terminal_of = {terminal.id: terminal for terminal in network.terminals}
     outages = []
-    for name, failing in _candidates(network, is_bridge & network.security.can_fail & may_count):
-        is_supplied = _is_supplied(network, failing, demand_w)
-        is_named_split = name in named and not is_supplied[: network.real_bus_count].all()
-        if takes_power[failing].any() or is_named_split or not is_supplied[plants].all():
-            outages.append(
-                LostInfeed(name, network, failing, is_supplied, intact if is_bridge[failing].all() else None)
-            )
+    for joint in network.joint_outages:
+        branches = [branch for branch in joint.choices[0] if branch in line_of]
+        terminals = [terminal_of[branch] for branch in branches if branch in terminal_of]
+        failing = np.array([line_of[branch] for branch in branches], dtype=np.int64)
+        if terminals and len(terminals) == len(branches):
+            outages.append(LostInfeed.of_terminals(joint.name, terminals, failing, network.to_bus[failing]))
+        elif (terminals or joint.cut_off) and (outage := _with_real_branches(network, joint, failing, terminals)):
+            outages.append(outage)
     return outages
 
 
-def _candidates(network: DcNetwork, fails_alone: BoolArray) -> Iterator[tuple[str, IntArray]]:
-    for joint in network.joint_outages:
-        yield joint.name, joint.places(network.branch_ids)
-    for line in np.flatnonzero(fails_alone).tolist():
-        yield network.branch_ids[line], np.array([line])
+def _with_real_branches(
+    network: DcNetwork, joint: JointOutage, failing: IntArray, terminals: Sequence[Terminal]
+) -> LostInfeed | None:
+    """Return an outage with real branches, or None if switching has changed the parts that it cuts off."""
+    part = _parts_without(network, failing)
+    ends = np.stack([network.from_bus[failing], network.to_bus[failing]])
+    marked = {*joint.cut_off, *(terminal.id for terminal in terminals)}
+    is_marked = np.array([[network.bus_ids[bus] in marked for bus in side] for side in ends.tolist()], dtype=np.bool_)
+    is_cut_off = np.isin(part, part[ends[is_marked]])
+    supplied_ends = ends[~is_marked]
+    # Each island must go on in exactly one part.
+    is_one_part = len({*part[supplied_ends]}) == len({*network.components[ends.ravel()]})
+    if not (is_marked.any() and is_one_part) or is_cut_off[supplied_ends].any():
+        return None
+    is_opened = np.zeros(len(failing), dtype=np.bool_)
+    for place, (near, far) in enumerate(ends.T):
+        # One branch to each part stays in the equations, and carries nothing after the outage.
+        is_opened[place] = part[near] == part[far]
+        part[part == part[near]] = part[far]
+    sign = is_marked[0].astype(np.int64) - is_marked[1]
+    other_end = _other_ends([network.branch_ids[line] for line in failing.tolist()], terminals)
+    cut_off_lines = np.setdiff1d(np.flatnonzero(is_cut_off[network.from_bus]), failing)
+    end_bus = np.where(is_marked[0], ends[1], ends[0])
+    # If one end of a link is cut off anyway, the island loses the power at the other end.
+    other_end[(sign == 0) | (sign[other_end] == 0)] = -1
+    return LostInfeed(joint.name, failing, sign, end_bus, other_end, is_opened, cut_off_lines)
 
 
-def _is_supplied(network: DcNetwork, failing: IntArray, demand_w: FloatArray) -> BoolArray:
-    if (failing >= network.real_branch_count).all():
-        return np.isin(np.arange(network.bus_count), network.from_bus[failing], invert=True)
-    part = component_labels(np.delete(network.from_bus, failing), np.delete(network.to_bus, failing), network.bus_count)
-    return stays_supplied(network.components, part, demand_w, network.real_bus_count)
+def _other_ends(branches: Sequence[str], terminals: Sequence[Terminal]) -> IntArray:
+    other_of = {terminal.id: terminal.other_end for terminal in terminals if terminal.other_end in branches}
+    return np.array([branches.index(other_of[branch]) if branch in other_of else -1 for branch in branches], np.int64)
+
+
+def _parts_without(network: DcNetwork, failing: IntArray) -> IntArray:
+    from_bus = np.delete(network.from_bus, failing)
+    return component_labels(from_bus, np.delete(network.to_bus, failing), network.bus_count)
+
+
+def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
+    """Return the network whose joint outages include the secured ones that cut off real buses.
+
+    Such an outage is secured if the input names it, or if a unit or link fails in it. With `units` in `security`, each
+    outage is secured that cuts off a unit which can fail. A grid without terminals has none.
+    """
+    if not network.terminals or network.security is None:
+        return network
+    named = outages_by_name(grid)
+    terminals = {terminal.id for terminal in network.terminals}
+    failing_units = (terminal for terminal in network.terminals if terminal.can_fail and terminal.kind != "link")
+    plants = [grid.bus_position[terminal.bus] for terminal in failing_units if "units" in grid.security]
+    demand_w = np.rint([demand_mw * W_PER_MW for demand_mw in grid.usual_demand_mw.values()])
+    may_count = np.array([bool(plants) or branch in named for branch in network.branch_ids], dtype=np.bool_)
+    bridges = np.flatnonzero(splitting_branches(network) & network.security.can_fail & may_count).tolist()
+    alone = [JointOutage(network.branch_ids[line], ((network.branch_ids[line],),)) for line in bridges]
+
+    def secured(joint: JointOutage) -> JointOutage | None:
+        real = [branch for branch in joint.choices[0] if branch not in terminals]
+        cut_off, is_supplied = _cut_off_ends(network, joint, real, demand_w)
+        counts = len(real) < len(joint.choices[0]) or joint.name in named or not is_supplied[plants].all()
+        return JointOutage(joint.name, joint.choices[:1], cut_off) if cut_off and counts else None
+
+    joints = (secured(joint) or joint for joint in network.joint_outages)
+    return replace(network, joint_outages=(*joints, *filter(None, map(secured, alone))))
+
+
+def _cut_off_ends(
+    network: DcNetwork, joint: JointOutage, real: Sequence[str], demand_w: FloatArray
+) -> tuple[tuple[str, ...], BoolArray]:
+    """Return the ends of an outage's branches that its `real` ones cut off, and True for each bus that stays."""
+    if not real:
+        return (), np.ones(network.bus_count, dtype=np.bool_)
+    part = _parts_without(network, JointOutage(joint.name, (tuple(real),)).places(network.branch_ids))
+    is_supplied = stays_supplied(network.components, part, demand_w, network.real_bus_count)
+    failing = joint.places(network.branch_ids)
+    ends = np.unique([network.from_bus[failing], network.to_bus[failing]])
+    return tuple(network.bus_ids[bus] for bus in ends[~is_supplied[ends]].tolist()), is_supplied
+
+
+def cut_off_buses(network: DcNetwork, joint: JointOutage) -> BoolArray:
+    """Return True for each bus behind the `cut_off` ends of an outage."""
+    part = _parts_without(network, joint.places(network.branch_ids))
+    return np.isin(part, part[[bus in joint.cut_off for bus in network.bus_ids]])

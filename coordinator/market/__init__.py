@@ -8,7 +8,8 @@ offers             offers, and the order book of an interval
 sites              where offers are placed: buses, and converters between buses of different carriers
 costs              converts the cost curves of units into offers
 limits             the class of every kind of limit on a weighted sum of flows
-outages            limits that hold after the outage of a line
+pickup             the flows after an outage that takes power from an island
+outages            limits that hold after the outage of a line, a unit or a link
 last_mw            the rule that chooses among optimal prices
 linear_program     calls the solver HiGHS and checks its answer
 voltages           the limits on the voltages and currents of feeders

@@ -30,7 +30,6 @@ from coordinator.market.near_bounds import priced_bound_w
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors
-from topology.lost_infeed import OutageSum
 from topology.units import LARGEST_WEIGHT
 
 ROWS_AT_ONCE = 64
@@ -281,19 +280,6 @@ class FlowSums(Limits):
         if self.sums != true.sums or not all(map(np.array_equal, self.entries, true.entries)):
             raise CertificateError("shape", "sums", "the limits on sums of flows are not those of the problem")
         return self.gap_of_rows(flow_w, self.bounds_w(), self._label, rules)
-
-    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
-        """Return the sums that bind or are exceeded. The linear pieces of one limit have one name, and one result."""
-        offset_w = np.array([one.offset_w if isinstance(one, OutageSum) else 0 for one in self.sums], dtype=np.int64)
-        low_w, high_w = self.bounds_w()
-        outcome = self.values(flow_w) + offset_w, (low_w + offset_w, high_w + offset_w), self.shadow_price
-        by_name: dict[str, LimitResult] = {}
-        for piece in limit_results(lambda row: self.name(row, network), *outcome, self.violation_w):
-            earlier = by_name.get(piece.name, piece._replace(shadow_price_per_mwh=0.0))
-            worse = piece if piece.overload_w > earlier.overload_w else earlier
-            price = earlier.shadow_price_per_mwh + piece.shadow_price_per_mwh
-            by_name[piece.name] = worse._replace(shadow_price_per_mwh=price)
-        return [*by_name.values()]
 
     def gap_of_totals(self, total_fine: IntArray, rules: MarketRules) -> int:
         """Check the rows, given the sum of all parties' values. Return their part of the gap. Raises CertificateError.

@@ -5,13 +5,14 @@ an outage is therefore `flow[line] + factor * flow[outage]`, a combination of tw
 price acts like a shadow price on each of these two lines. Prices, rent and the certificate need nothing else.
 
 A grid has millions of such limits, and few of them bind. A clearing begins without any, and adds those that it breaks.
-Several lines can fail together, and each then has a factor. An outage that splits the grid
-has no factors, and is left out. A unit or a link fails as the branch of its terminal (see `topology.terminals`).
+Several lines can fail together, and each then has a factor. A unit or a link fails as the branch of its terminal (see
+`topology.terminals`), and `pickup` has the factors of such outages. Any other outage that splits the grid is left out.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from copy import copy
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
 from itertools import compress
@@ -22,14 +23,24 @@ import numpy as np
 from cachetools import LRUCache, cached
 
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply, to_fixed
-from coordinator.market.limits import Bounds, Limits, Terms, refuse_first
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, multiply, to_fixed
+from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, limit_results, refuse_first
 from coordinator.market.offers import MarketRules
-from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, JointOutage, PowerTransferFactors, Security, splitting_branches, splitting_sets
+from coordinator.market.pickup import Pickup, Replacement, ShareFlows, responding_lines, share_at_buses
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
+from topology.dc import (
+    UNLIMITED_W,
+    DcNetwork,
+    JointOutage,
+    PowerTransferFactors,
+    Security,
+    splitting_branches,
+    splitting_sets,
+)
+from topology.lost_infeed import LostInfeed, lost_infeeds
+from topology.pickup import NO_SHARES
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
 from topology.screening.wanted import Wanted
-from topology.terminals import Pickup
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
@@ -39,6 +50,9 @@ _WORST_OUTAGES = 3
 FEW_LINES = 500
 _KEPT_ENTRIES = 1 << 25
 """The factors of joint outages are kept up to 256 MB."""
+_WHOLE = 1 << FACTOR_BITS
+ROOM = "room"
+"""The kind under which results show the limit of a responder."""
 
 
 @dataclass(frozen=True)
@@ -50,6 +64,9 @@ class OutageLimits(Limits):
 
     If several lines fail together, `more` has the others and `more_factor` their factors, with the shape (limits,
     lines). -1 fills each row. If only one line of a joint outage is in service, `more` repeats it with the factor 0.
+
+    Both sides of each row are multiplied by its `weight`, which is 1 by default. A responder's room has a smaller one,
+    so that missing room costs less than an overload. `shadow_price` and `violation_w` belong to the multiplied row.
     """
 
     line: IntArray
@@ -59,11 +76,14 @@ class OutageLimits(Limits):
     violation_w: IntArray
     more: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
     more_factor: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
+    weight: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     _OVERLOADED = "carries more than its emergency rating"
 
     def __post_init__(self) -> None:
         for name in ("more", "more_factor") if not self.more.size else ():
             object.__setattr__(self, name, np.zeros((len(self.line), 0), dtype=np.int64))
+        if not self.weight.size:
+            object.__setattr__(self, "weight", np.full(len(self.line), _WHOLE, dtype=np.int64))
 
     @staticmethod
     def of_rows(rows: Sequence[tuple[int, Sequence[int], Sequence[int]]]) -> OutageLimits:
@@ -94,9 +114,31 @@ class OutageLimits(Limits):
     @property
     def terms(self) -> Terms:
         rows, counts = np.arange(len(self)), self.more >= 0
-        weight = np.concatenate([np.full(len(self), 1 << FACTOR_BITS), self.factor, self.more_factor[counts]])
+        own, factor, more_factor = self._weights()
         lines = np.concatenate([self.line, self.outage, self.more[counts]])
+        weight = np.concatenate([own, factor, more_factor[counts]])
         return Terms(np.concatenate([rows, rows, np.nonzero(counts)[0]]), lines, weight)
+
+    def _weights(self) -> tuple[IntArray, IntArray, IntArray]:
+        """Return the weights of the flows on `line`, `outage` and `more`."""
+        if not self.is_room.any():
+            return self.weight, self.factor, self.more_factor
+        more_factor = multiply(self.weight[:, None], self.more_factor).rounded()
+        return self.weight, multiply(self.weight, self.factor).rounded(), more_factor
+
+    @property
+    def is_room(self) -> BoolArray:
+        """True for each limit on the room of a responder."""
+        return np.asarray(self.weight != _WHOLE)
+
+    def is_room_too_dear(self, rules: MarketRules) -> bool:
+        """Return whether the room of one responder has a price above half the value of lost load.
+
+        Each outage that lacks room adds its penalty to that price. So the market might shed demand to keep room, and
+        must clear again with a lower weight.
+        """
+        price = multiply(self.weight * self.is_room, np.abs(self.shadow_price)).rounded() >> PRICE_BITS
+        return 2 * int(sums_by(self.line, price, 1 + self.line.max(initial=0)).max()) > _above_rounding(rules)
 
     @property
     def is_joint(self) -> BoolArray:
@@ -122,13 +164,33 @@ class OutageLimits(Limits):
 
     def bounds_w(self, network: DcNetwork) -> Bounds:
         assert network.security is not None, "only a secure network has outages"
-        return network.security.flow_min_w[self.line], network.security.flow_max_w[self.line]
+        return self.bounds_within(network.security)
+
+    def bounds_within(self, security: Security) -> Bounds:
+        """Return the limits of the rows, given the emergency limits of all lines. A row without weight has none."""
+        low_w = security.flow_min_w[self.line]
+        high_w = security.flow_max_w[self.line]
+        if not self.is_room.any():
+            return low_w, high_w
+        has_weight = self.weight > 0
+        low_w = np.where(has_weight & (low_w > -UNLIMITED_W), multiply(self.weight, low_w).rounded(), -UNLIMITED_W)
+        high_w = np.where(has_weight & (high_w < UNLIMITED_W), multiply(self.weight, high_w).rounded(), UNLIMITED_W)
+        return low_w, high_w
 
     def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
-        return (
-            "outage",
-            f"branch {network.branch_ids[self.line[row]]} after the outage of {self.outage_name(row, network)}",
-        )
+        branch = network.branch_ids[self.line[row]]
+        if self.weight[row] == _WHOLE:
+            return "outage", f"branch {branch} after the outage of {self.outage_name(row, network)}"
+        unit = next(terminal.element for terminal in network.terminals if terminal.id == branch)
+        return ROOM, f"room of unit {unit} after the outage of {self.outage_name(row, network)}"
+
+    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
+        """Return the rows that bind or are exceeded, as they are without their weights."""
+        plain = replace(self, weight=np.full_like(self.weight, _WHOLE))
+        shadow_price = multiply(self.weight, self.shadow_price).rounded()
+        violation_w = to_whole(self.violation_w * (_WHOLE / self.weight.clip(1)))
+        outcome = plain.values(flow_w), plain.bounds_w(network), shadow_price, violation_w
+        return limit_results(lambda row: self.name(row, network), *outcome)
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
         factors, labels = OutageFactors.of(network), network.branch_labels
@@ -152,12 +214,15 @@ class OutageLimits(Limits):
         if width > self.more.shape[1]:
             filler = np.zeros((len(self), width - self.more.shape[1]), dtype=np.int64)
             more = np.hstack([self.more, filler - 1]), np.hstack([self.more_factor, filler])
-        return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more
+        return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more, self.weight
 
     def combined(self, values: IntArray) -> IntArray:
         """Return `values[line] + factor * values[outage]`, rounded. `values` has an entry or a row for each line."""
+        own, first_factor, more_factor = self._weights()
         total = values[self.line]
-        for lines, factor in zip((self.outage, *self.more.T), (self.factor, *self.more_factor.T), strict=True):
+        if self.is_room.any():
+            total = multiply(own if values.ndim == 1 else own[:, None], total).rounded()
+        for lines, factor in zip((self.outage, *self.more.T), (first_factor, *more_factor.T), strict=True):
             total = total + multiply(factor if values.ndim == 1 else factor[:, None], values[lines]).rounded()
         return total
 
@@ -177,7 +242,12 @@ class OutageLimits(Limits):
         """Check these limits in integers, and return their part of the welfare gap. Raises CertificateError."""
         label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage] & ~self.is_joint
         refuse_first("range", is_foreign | (self.line == self.outage), label, "is no limit of this market")
-        return self.gap_of_rows(flow_w, (security.flow_min_w[self.line], security.flow_max_w[self.line]), label, rules)
+        return self.gap_of_rows(flow_w, self.bounds_within(security), label, rules)
+
+
+def _above_rounding(rules: MarketRules) -> int:
+    """Two outages that lack room cost exactly half the value of lost load, so rounding must not decide."""
+    return rules.value_of_lost_load_micro_per_mwh * 101 // 100
 
 
 NO_OUTAGE_LIMITS = OutageLimits.of(*np.zeros((3, 0), dtype=np.int64))
@@ -191,32 +261,41 @@ class Screened(NamedTuple):
 
 
 class Joint(NamedTuple):
-    """An outage of several lines, with their positions."""
+    """An outage of several lines, with their positions. It has an `infeed` if it takes power from an island."""
 
     name: str
     lines: IntArray
+    infeed: LostInfeed | None = None
 
 
-def joints_on(
-    outages: Sequence[JointOutage],
-    line_ids: Sequence[str],
-    ends: tuple[IntArray, IntArray],
-    pickup: Pickup | None = None,
-) -> list[Joint]:
-    """Return the joint outages of these lines, except those that would split their graph, or that nobody picks up."""
+def joints_on(outages: Sequence[JointOutage], line_ids: Sequence[str], ends: tuple[IntArray, IntArray]) -> list[Joint]:
+    """Return the joint outages of these lines, except those that would split their graph."""
     found = [Joint(one.name, lines) for one in outages if (lines := one.places(line_ids)).size]
-    if pickup is not None:
-        found = [one for one in found if pickup.shares(one.lines) is not None]
-    real = [one.lines[~pickup.is_terminal[one.lines]] if pickup else one.lines for one in found]
-    return list(compress(found, (not splits for splits in splitting_sets(*ends, real))))
+    return list(compress(found, (not splits for splits in splitting_sets(*ends, [one.lines for one in found]))))
+
+
+def joints_of(network: DcNetwork, ends: tuple[IntArray, IntArray]) -> list[Joint]:
+    """Return the joint outages of a whole network or a region. `ends` is the graph in which its lines come first."""
+    terminals = {terminal.id for terminal in network.terminals}
+    of_lines = [one for one in network.joint_outages if not one.cut_off and terminals.isdisjoint(one.choices[0])]
+    infeeds = (Joint(outage.name, outage.failing, outage) for outage in lost_infeeds(network))
+    return [*joints_on(of_lines, network.branch_ids, ends), *infeeds]
 
 
 def _topology_key(network: DcNetwork) -> Hashable:
-    """Return all that the `OutageFactors` of a network depend on."""
+    """Return all that the `OutageFactors` of a network without shares depend on."""
     assert network.security is not None, "only a secure network has outages"
     lines = network.from_bus, network.to_bus, network.susceptance_w_per_rad, network.flow_min_w, network.flow_max_w
-    outages = network.joint_outages, network.terminals, network.pickup_shares
+    outages = network.joint_outages, network.terminals
     return np.stack([*lines, *astuple(network.security)]).tobytes(), network.branch_ids, outages
+
+
+@dataclass
+class _Lasting:
+    """What the factors of all intervals share."""
+
+    sieve: OutageSieve | None = None
+    replacements: dict[int, Replacement] = field(default_factory=dict)
 
 
 class OutageFactors:
@@ -227,7 +306,8 @@ class OutageFactors:
     whose emergency limits are tighter than their normal ones. Only these are limited by outages that do not affect
     them.
 
-    An outage's number is its line, or the number of lines plus its position in `joints`.
+    An outage's number is its line, or the number of lines plus its position in `joints`. The joints that take power
+    from an island need a `pickup`, and count only in the factors `with_shares`.
     """
 
     def __init__(
@@ -239,20 +319,34 @@ class OutageFactors:
         joints: Sequence[Joint] = (),
         pickup: Pickup | None = None,
     ) -> None:
-        self._pickup = pickup
+        self.pickup = pickup
+        self.shares: ShareFlows | None = None
+        self._lasting = _Lasting()
         self._response, self._susceptance, self._is_tighter = response, susceptance, is_tighter
         self.security, self.joints = security, joints
         self._number = {frozenset(one.lines.tolist()): len(susceptance) + at for at, one in enumerate(joints)}
         self._of_joint: dict[int, tuple[FloatArray, FloatArray]] = {}
-        self._sieve: OutageSieve | None = None
 
     def continue_from(self, earlier: OutageFactors) -> None:
         """Reuse what another object has computed. Its lines must be the first of these."""
-        self._sieve = earlier._sieve
+        self._lasting.sieve = earlier._lasting.sieve
+
+    def with_shares(self, shares: ShareFlows, security: Security) -> OutageFactors:
+        """Return the factors of one interval. Its `security` has the ranges of the responders."""
+        factors = copy(self)
+        factors.shares = shares
+        factors.security = replace(security, can_fail=self.security.can_fail)
+        factors._of_joint = {}
+        return factors
 
     @classmethod
     def of(cls, network: DcNetwork) -> OutageFactors:
-        """Return the factors of a whole network that has outages. Equal large networks share one object."""
+        """Return the factors of a whole network that has outages. Equal large networks share their work."""
+        if network.terminals and network.security is not None:
+            factors = cls._shared(network.with_shares(NO_SHARES))
+            assert factors.pickup is not None, "a network with terminals has a pick-up"
+            shares = share_at_buses(network), responding_lines(network), network.shares.room_weight
+            return factors.with_shares(factors.pickup.share_flows(*shares), network.security)
         if network.branch_count <= FEW_LINES:
             return cls._computed(network)
         return cls._shared(network)
@@ -268,8 +362,8 @@ class OutageFactors:
         susceptance = network.susceptance_w_per_rad.astype(np.float64)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
-        pickup = Pickup.of(network)
-        joints = joints_on(network.joint_outages, network.branch_ids, (network.from_bus, network.to_bus), pickup)
+        pickup = Pickup.of(network) if network.terminals else None
+        joints = joints_of(network, (network.from_bus, network.to_bus))
         found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints, pickup)
         # Regions may state an outage by any of its choices.
         for one in network.joint_outages:
@@ -287,19 +381,43 @@ class OutageFactors:
     def _solved(self, failing: IntArray) -> tuple[FloatArray, FloatArray]:
         """Return two matrices on the flows of failing lines: for the multiples of `response`, and for other flows."""
         response = self._response(failing)
-        if self._pickup is not None and (is_terminal := self._pickup.is_terminal[failing]).any():
-            response[:, is_terminal] = self._pickup.factors(failing) * self._susceptance[failing[is_terminal]]
         sent = np.linalg.inv(np.diag(self._susceptance[failing]) - response[failing])
         factors = response @ sent
         factors[failing] = np.nan
         return np.asarray(sent), factors
 
+    def replacement(self, joint: int) -> Replacement:
+        """Return the part of a lost infeed's factors that no share changes."""
+        if (first := self._lasting.replacements.get(joint)) is None:
+            infeed = self.joints[joint].infeed
+            assert infeed is not None, "the outage takes power from an island"
+            assert self.pickup is not None, "such outages need a pick-up"
+            lines = infeed.failing[infeed.is_opened]
+            opened = (self._response(lines), self._susceptance[lines]) if lines.size else None
+            first = self.pickup.replacement(infeed, opened)
+            if (len(self._lasting.replacements) + 1) * 2 * first.factors.size <= _KEPT_ENTRIES:
+                self._lasting.replacements[joint] = first
+        return first
+
+    def _picked_up(self, joint: int) -> tuple[FloatArray, FloatArray]:
+        assert self.pickup is not None, "such outages need a pick-up"
+        assert self.shares is not None, "such outages need the shares of an interval"
+        first = self.replacement(joint)
+        return first.sent, self.pickup.factors(first, self.shares)
+
     def of_joint(self, joint: int) -> tuple[FloatArray, FloatArray]:
         """Return the multiples of `response` that replace a joint outage, and its factors, per W on its lines."""
-        found = self._of_joint.get(joint) or self._solved(self.joints[joint].lines)
+        if (found := self._of_joint.get(joint)) is None:
+            found = self._picked_up(joint) if self.joints[joint].infeed else self._solved(self.joints[joint].lines)
         if (len(self._of_joint) + 1) * found[1].size <= _KEPT_ENTRIES:
             self._of_joint[joint] = found
         return found
+
+    def _weights(self, line: IntArray) -> IntArray:
+        """Return the weight of the limits of these lines."""
+        if self.shares is None:
+            return np.full_like(line, _WHOLE)
+        return np.where(self.shares.is_responder[line], self.shares.room_weight, _WHOLE)
 
     def _single_factors(self, line: IntArray, outage: IntArray) -> FloatArray:
         """Compute the factor of each pair. Its last bits depend on these pairs alone, and not on earlier searches."""
@@ -314,10 +432,13 @@ class OutageFactors:
 
     def check(self, limits: OutageLimits, labels: Sequence[str]) -> None:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
-        refuse_first(
-            "outage", self.numbers(limits) < 0, partial(limits.label, labels=labels), "is no limit of this market"
-        )
+        label = partial(limits.label, labels=labels)
+        numbers = self.numbers(limits)
+        refuse_first("outage", numbers < 0, label, "is no limit of this market")
         true, stated = self._factors_of(limits), from_fixed(np.c_[limits.factor, limits.more_factor], FACTOR_BITS)
+        is_infeed = np.array([self._infeed(number) is not None for number in numbers.tolist()], dtype=np.bool_)
+        refuse_first("outage", is_infeed & np.isnan(true[:, 0]), label, "is no limit of this market")
+        refuse_first("outage", limits.weight != self._weights(limits.line), label, "has a wrong weight")
         for limit, term in np.argwhere(np.abs(stated - true) > FACTOR_TOLERANCE)[:1]:
             problem = f"its factor is {true[limit, term]:.9f}, not {stated[limit, term]:.9f}"
             raise CertificateError("outage", limits.label(int(limit), labels), problem)
@@ -329,13 +450,23 @@ class OutageFactors:
             true[counts] = to_fixed(np.nan_to_num(self._factors_of(limits[counts])), FACTOR_BITS)
         return replace(limits, factor=true[:, 0], more_factor=true[:, 1:])
 
+    def _infeed(self, number: int) -> LostInfeed | None:
+        joint = number - len(self._susceptance)
+        return self.joints[joint].infeed if joint >= 0 else None
+
     def _factors_of(self, limits: OutageLimits) -> FloatArray:
         """Return the factors of each limit's failing lines, in the order of `outage` and `more`."""
         true, single = np.zeros((len(limits), 1 + limits.more.shape[1])), ~limits.is_joint
         true[single, 0] = self._single_factors(limits.line[single], limits.outage[single])
+        numbers = self.numbers(limits)
         for limit in np.flatnonzero(~single).tolist():
-            failing = np.array([*dict.fromkeys(limits.failing(limit))])
-            true[limit, : len(failing)] = self._solved(failing)[1][limits.line[limit]]
+            failing = [*dict.fromkeys(limits.failing(limit))]
+            if infeed := self._infeed(numbers.item(limit)):
+                order = [infeed.failing.tolist().index(line) for line in failing]
+                factors = self.of_joint(numbers.item(limit) - len(self._susceptance))[1][:, order]
+            else:
+                factors = self._solved(np.array(failing))[1]
+            true[limit, : len(failing)] = factors[limits.line[limit]]
         return true
 
     def screened(
@@ -381,7 +512,8 @@ class OutageFactors:
         single = outage < len(self._susceptance)
         factor = np.zeros_like(line)
         factor[single] = to_fixed(self._single_factors(line[single], outage[single]), FACTOR_BITS)
-        return OutageLimits.of_rows([*map(self._row, line.tolist(), outage.tolist(), factor.tolist())])
+        limits = OutageLimits.of_rows([*map(self._row, line.tolist(), outage.tolist(), factor.tolist())])
+        return replace(limits, weight=self._weights(line))
 
     def _row(self, line: int, outage: int, factor: int) -> tuple[int, list[int], list[int]]:
         if (joint := outage - len(self._susceptance)) < 0:
@@ -409,11 +541,11 @@ class OutageFactors:
         is_watched[watched] = True
         tie_w = abs(tolerance_w) + 1
         wanted = Wanted(fall_w, rise_w, low_w - flow_w, high_w - flow_w, is_watched, _WORST_OUTAGES, tie_w)
-        if self._sieve is None or len(self._sieve) < len(flow_w):
+        if (sieve := self._lasting.sieve) is None or len(sieve) < len(flow_w):
             lines = Lines(self._response, self._susceptance, self.security.can_fail, self._is_tighter)
-            self._sieve = OutageSieve(lines, flow_w, self._sieve)
-        found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0)), *self._sieve.search(flow_w, wanted)]
-        for joint, (_, failing) in enumerate(self.joints):
+            sieve = self._lasting.sieve = OutageSieve(lines, flow_w, sieve)
+        found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0)), *sieve.search(flow_w, wanted)]
+        for joint, (_, failing, _) in enumerate(self.joints):
             factors = self.of_joint(joint)[1]
             moved_w, has_effect = factors @ flow_w[failing], (np.abs(factors) >= NO_EFFECT).any(axis=1)
             rows = np.flatnonzero(((moved_w > rise_w) | (moved_w < fall_w)) & (has_effect | self._is_tighter))

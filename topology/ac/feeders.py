@@ -45,6 +45,7 @@ from topology.grid import (
     load_site,
     real_bus,
 )
+from topology.lost_infeed import with_splitting_outages
 from topology.terminals import without_terminals
 from topology.units import RATIO_BITS, W_PER_MW, watts
 
@@ -59,7 +60,7 @@ def market_network(grid: Grid, convention: Convention | None = None, outside: Co
 
     In a feeder, a rating limits the current instead of the active power.
     """
-    network = build_dc_network(grid, convention, outside)
+    network = with_splitting_outages(grid, build_dc_network(grid, convention, outside))
     if grid.voltage is None:
         return network
     feeders, limits_w = tuple(_feeders(grid, grid.voltage)), np.array([network.flow_min_w, network.flow_max_w])

@@ -39,6 +39,7 @@ _MARKS = (
     _KEPT_EXCHANGE,
     _Mark(Rule.LINK_DIRECTIONS, b"link_directions", {"directs_links": False}),
     _Mark(Rule.PRICING_RUN, b"pricing_run", {"most_miss_w": 0}),
+    _Mark(Rule.PICKUP, b"pickup", {"has_pickup": False}),
 )
 
 

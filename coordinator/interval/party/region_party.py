@@ -157,9 +157,11 @@ class RegionParty:
         return self._agent
 
     def follow_rules(self, on_hub: HubIntervals) -> None:
-        """Vote, and clear alone, with the hub's penalties, and with the pricing run once the hub has it."""
-        most_miss_w = on_hub.running_rules(MarketRules()).most_miss_w
-        if (rules := replace(on_hub.market_rules(self._known.rules), most_miss_w=most_miss_w)) != self._known.rules:
+        """Vote, and clear alone, with the hub's penalties, and with the pricing run and shares once it has them."""
+        running = on_hub.running_rules(MarketRules())
+        rules = on_hub.market_rules(self._known.rules)
+        rules = replace(rules, most_miss_w=running.most_miss_w, has_pickup=running.has_pickup)
+        if rules != self._known.rules:
             self._known = replace(self._known, rules=rules)
 
     def close_gate(self, topic: Topic, openings: Sequence[bytes], committed: Mapping[int, bytes] | None = None) -> None:

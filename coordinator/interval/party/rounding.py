@@ -39,6 +39,8 @@ FLOW_UNITS = 1 << 13
 _FACTOR_UNITS = 1 << 12
 """Tolerance for the factor of an outage, in 2**-40. It is far below the tolerance of the later checks."""
 _SUSCEPTANCE_UNITS = 1 << 6
+_SHARE_UNITS = 1 << 8
+"""Tolerance for the flow of shares, in 2**-10. The largest share is 2**30."""
 _LIMIT_BITS = 14
 """A connection's limits come from rounded slopes. If one of these rounds the other way, they move by about 2**-16."""
 _BLOCKS = 16
@@ -85,8 +87,10 @@ def _are_close(own: tuple[int, list[int]], other: tuple[int, list[int]]) -> bool
 def _commitment(message: bytes) -> Split:
     committed = Committed.decode(message)
     parsed = parse(pb.OfferCommitment, committed.message, HUB)
-    rows = _without_boundary_rows(_with_costs(only(parsed.intervals, HUB).loss_rows))
-    return (committed.topology, encoded(parsed)), rows
+    interval = only(parsed.intervals, HUB)
+    numbers = [*_without_boundary_rows(_with_costs(interval.loss_rows)), (UNITS, [*interval.share_injection_fine])]
+    interval.ClearField("share_injection_fine")
+    return (committed.topology, encoded(parsed)), numbers
 
 
 def _with_costs(rows: Iterable[pb.LossRow]) -> list[_Rows]:
@@ -113,7 +117,10 @@ def _submission(message: bytes) -> Split:
     interval.ClearField("flowgate_loading_fine")
     for block in interval.factors:
         block.ClearField("factor")
-    return (encoded(parsed), sizes), [(UNITS, loading), (UNITS, factors)]
+    share_flows = [*interval.shares.flow_fine]
+    if share_flows:
+        interval.shares.ClearField("flow_fine")
+    return (encoded(parsed), sizes), [(UNITS, loading), (UNITS, factors), (_SHARE_UNITS, share_flows)]
 
 
 def _injection(message: bytes) -> Split:
@@ -140,6 +147,10 @@ def _vote(message: bytes) -> Split:
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:
         gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
+    for infeed in (limit.lost_infeed for limit in interval.outage_limits if limit.HasField("lost_infeed")):
+        computed.append((_FACTOR_UNITS, [infeed.centre_flow, infeed.centre_lost]))
+        infeed.centre_flow = 0
+        infeed.centre_lost = 0
     for limit in interval.outage_limits:
         limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]

@@ -42,6 +42,7 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
+from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
@@ -49,6 +50,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, exact_sum, fr
 from coordinator.market.link_directions import Directions
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import OutageLimits
+from coordinator.market.pickup import MOST_EASINGS, room_weight
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -118,6 +120,8 @@ class Hub:
         self._round, self._rows = 0, self._rows.without_losses()
         if self._rules.curves_losses:
             self._rows = self._rows.with_first_losses(parsed)
+        self._commitments = parsed
+        self._easings = 0
         self._must_publish: set[int] = set()
         self._silent = frozenset(silent)
         self._directions = Directions.of(self._rules, self._public.interconnection.link_ids)
@@ -149,6 +153,8 @@ class Hub:
         problem = after._next_round(submissions)
         optimum = solve_round(self._public, problem, self._likely())
         result = announce(problem, optimum, self._interval, after._round)
+        if after._rows.shares.room_weight:
+            result.shares.CopyFrom(after._rows.shares)
         after._store_result(read_announcement(problem, result))
         vars(self).update(vars(after))
         return pb.CouplingResult(scope=self._scope, intervals=[result]).SerializeToString(deterministic=True)
@@ -163,6 +169,7 @@ class Hub:
         announced = read_announcement(problem, parse_interval(pb.CouplingResult, result, after._scope, after._interval))
         number = announced.message.round
         expect(number == after._round, HUB, f"the result is for round {number}, not {after._round}")
+        expect(announced.message.shares == after._rows.shares, HUB, "its shares do not follow from the submissions")
         check_announcement(problem, announced, self._rules)
         after._store_result(announced)
         vars(self).update(vars(after))
@@ -170,8 +177,11 @@ class Hub:
     def _next_round(self, submissions: Sequence[bytes]) -> RoundProblem:
         """Store the submissions of all regions and return the problem of the round."""
         self._round += 1
-        for region, message in enumerate(self._parsed(pb.Submission, submissions)):
+        parsed = self._parsed(pb.Submission, submissions)
+        for region, message in enumerate(parsed):
             self._store_submission(region, message)
+        if self._rules.has_pickup and self._public.interconnection.tie_security is not None:
+            self._rows = self._rows.with_shares(self._joined_shares(parsed))
         market = PublishedMarket(
             public=self._public,
             gates=self.gates,
@@ -185,6 +195,11 @@ class Hub:
         )
         self._problem = market.problem()
         return self._problem
+
+    def _joined_shares(self, submissions: Sequence[pb.IntervalSubmission]) -> pb.Shares:
+        injections = [share_injection_fine(self._public, *numbered) for numbered in enumerate(self._commitments)]
+        stated = [submission.shares for submission in submissions]
+        return joined_shares(self._public, self.gates, injections, stated, room_weight(self._rules, self._easings))
 
     def _with_losses(self, kept: Published) -> Published:
         """Return a region's published steps, followed by one for each of its zones with losses."""
@@ -325,7 +340,8 @@ class Hub:
         region has to object.
 
         A proven optimum that uses a link both ways closes one direction for the following rounds. Each closure thus
-        follows from agreed integers, and no node can choose it.
+        follows from agreed integers, and no node can choose it. In the same way, a proven optimum whose room is too dear
+        lowers the weight of room.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
@@ -356,7 +372,13 @@ class Hub:
             self._directions = directions
             self._must_publish = set()
             return Decision(None, opening)
-        self._outcome = replace(outcome, closed_links=self._directions.closed)
+        if outages.is_room_too_dear(self._rules) and self._easings < MOST_EASINGS:
+            self._easings += 1
+            self._must_publish = set()
+            return Decision(None, opening)
+        self._outcome = replace(
+            outcome, closed_links=self._directions.closed, room_weight=self._rows.shares.room_weight
+        )
         return Decision(agreement, opening)
 
     def _outage_gap(self, outages: OutageLimits) -> int:
@@ -429,9 +451,12 @@ class Hub:
             for region, vote in enumerate(votes):
                 has_costs = any(row.HasField("cost_rows") for row in vote.loss_rows)
                 expect(not has_costs, region, "it states the curvature of losses, which these rules lack")
+        for region, vote in enumerate(votes) if not self._rules.has_pickup else ():
+            is_later = vote.call_w or any(one.HasField("lost_infeed") or one.more_owner for one in vote.outage_limits)
+            expect(not is_later, region, "it states the outage of a unit or a link, which these rules lack")
         rows = self._rows.with_flowgates(opening)
         for region, vote in enumerate(votes):
-            rows.check_factors(rows.limits_of(vote.outage_limits, region), region)
+            rows.check_factors(vote.outage_limits, region)
         self._rows = rows.with_limits(opening.outage_limits)
         return pb.RoundOpening(scope=self._scope, intervals=[opening]).SerializeToString(deterministic=True)
 

@@ -41,6 +41,7 @@ from coordinator.market.outages import OutageLimits
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import DcNetwork
+from topology.pickup import Responder, Shares
 from topology.regions import RegionCut
 
 DEFAULT_ROUND_LIMIT = 50
@@ -130,6 +131,17 @@ class CouplingSession:
         for region in self.regions:
             region.join(self.public)
         self.hub = Hub(self.public, rules, asset)
+        self.use_responders(cut.network.shares.responders)
+
+    def use_responders(self, responders: Sequence[Responder]) -> None:
+        """Let these units pick up lost power, from the next interval on. The active flowgates stay."""
+        self._responders = tuple(responders)
+        for region in self.regions:
+            region.use_responders(responders)
+
+    def network_of(self, outcome: Outcome) -> DcNetwork:
+        """Return the whole network with the shares that the latest outcome has."""
+        return self.cut.network.with_shares(Shares(self._responders, outcome.public.room_weight))
 
     def couple(
         self,

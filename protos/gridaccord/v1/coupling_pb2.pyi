@@ -91,19 +91,43 @@ class OfferCommitment(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ..., reserve_refunds_micro: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class IntervalCommitment(_message.Message):
-    __slots__ = ("interval", "offers_root", "offers_size", "loss_rows")
+    __slots__ = ("interval", "offers_root", "offers_size", "loss_rows", "share_injection_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     OFFERS_ROOT_FIELD_NUMBER: _ClassVar[int]
     OFFERS_SIZE_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
+    SHARE_INJECTION_FINE_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     offers_root: bytes
     offers_size: int
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...
+    share_injection_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., share_injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Shares(_message.Message):
+    __slots__ = ("flow_fine", "responders", "island_fine", "room_weight")
+    FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
+    RESPONDERS_FIELD_NUMBER: _ClassVar[int]
+    ISLAND_FINE_FIELD_NUMBER: _ClassVar[int]
+    ROOM_WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    flow_fine: _containers.RepeatedScalarFieldContainer[int]
+    responders: _containers.RepeatedCompositeFieldContainer[Responder]
+    island_fine: _containers.RepeatedScalarFieldContainer[int]
+    room_weight: int
+    def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ...) -> None: ...
+
+class Responder(_message.Message):
+    __slots__ = ("flowgate", "lowest_w", "highest_w")
+    FLOWGATE_FIELD_NUMBER: _ClassVar[int]
+    LOWEST_W_FIELD_NUMBER: _ClassVar[int]
+    HIGHEST_W_FIELD_NUMBER: _ClassVar[int]
+    flowgate: int
+    lowest_w: int
+    highest_w: int
+    def __init__(self, flowgate: _Optional[int] = ..., lowest_w: _Optional[int] = ..., highest_w: _Optional[int] = ...) -> None: ...
 
 class Flowgate(_message.Message):
-    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid")
+    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid", "component")
     REGION_FIELD_NUMBER: _ClassVar[int]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     CONTINGENCY_FIELD_NUMBER: _ClassVar[int]
@@ -117,6 +141,7 @@ class Flowgate(_message.Message):
     EMERGENCY_MAX_W_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_SUSCEPTANCE_FINE_FIELD_NUMBER: _ClassVar[int]
     SPLITS_GRID_FIELD_NUMBER: _ClassVar[int]
+    COMPONENT_FIELD_NUMBER: _ClassVar[int]
     region: int
     branch: str
     contingency: str
@@ -130,10 +155,11 @@ class Flowgate(_message.Message):
     emergency_max_w: int
     outage_susceptance_fine: int
     splits_grid: bool
-    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ...) -> None: ...
+    component: int
+    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ..., component: _Optional[int] = ...) -> None: ...
 
 class OutageLimit(_message.Message):
-    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor")
+    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner")
     LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
     LINE_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_OWNER_FIELD_NUMBER: _ClassVar[int]
@@ -141,6 +167,8 @@ class OutageLimit(_message.Message):
     FACTOR_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     MORE_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    LOST_INFEED_FIELD_NUMBER: _ClassVar[int]
+    MORE_OWNER_FIELD_NUMBER: _ClassVar[int]
     line_owner: int
     line: str
     outage_owner: int
@@ -148,7 +176,19 @@ class OutageLimit(_message.Message):
     factor: int
     more: _containers.RepeatedScalarFieldContainer[str]
     more_factor: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ...) -> None: ...
+    lost_infeed: LostInfeed
+    more_owner: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ..., lost_infeed: _Optional[_Union[LostInfeed, _Mapping]] = ..., more_owner: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class LostInfeed(_message.Message):
+    __slots__ = ("lost", "centre_flow", "centre_lost")
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    CENTRE_FLOW_FIELD_NUMBER: _ClassVar[int]
+    CENTRE_LOST_FIELD_NUMBER: _ClassVar[int]
+    lost: _containers.RepeatedScalarFieldContainer[int]
+    centre_flow: int
+    centre_lost: int
+    def __init__(self, lost: _Optional[_Iterable[int]] = ..., centre_flow: _Optional[int] = ..., centre_lost: _Optional[int] = ...) -> None: ...
 
 class LossRow(_message.Message):
     __slots__ = ("zone", "row_fine", "tie_line", "tie_slope", "limit_w", "range_w", "cost_rows")
@@ -207,7 +247,7 @@ class Submission(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalSubmission, _Mapping]]] = ...) -> None: ...
 
 class IntervalSubmission(_message.Message):
-    __slots__ = ("interval", "round", "base_w", "flowgate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine", "unpublished_supply_w")
+    __slots__ = ("interval", "round", "base_w", "flowgate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine", "unpublished_supply_w", "shares")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     BASE_W_FIELD_NUMBER: _ClassVar[int]
@@ -227,6 +267,7 @@ class IntervalSubmission(_message.Message):
     CONVERTED_RATIO_FIELD_NUMBER: _ClassVar[int]
     BASE_REST_FINE_FIELD_NUMBER: _ClassVar[int]
     UNPUBLISHED_SUPPLY_W_FIELD_NUMBER: _ClassVar[int]
+    SHARES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     base_w: _containers.RepeatedScalarFieldContainer[int]
@@ -246,7 +287,8 @@ class IntervalSubmission(_message.Message):
     converted_ratio: _containers.RepeatedScalarFieldContainer[int]
     base_rest_fine: _containers.RepeatedScalarFieldContainer[int]
     unpublished_supply_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., flowgate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ..., unpublished_supply_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    shares: Shares
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., flowgate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ..., unpublished_supply_w: _Optional[_Iterable[int]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ...) -> None: ...
 
 class FactorBlock(_message.Message):
     __slots__ = ("flowgate", "bus", "factor")
@@ -267,7 +309,7 @@ class CouplingResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalResult, _Mapping]]] = ...) -> None: ...
 
 class IntervalResult(_message.Message):
-    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves")
+    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves", "shares")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
@@ -281,6 +323,7 @@ class IntervalResult(_message.Message):
     BALANCE_SIGN_FIELD_NUMBER: _ClassVar[int]
     IMBALANCE_W_FIELD_NUMBER: _ClassVar[int]
     MOVES_FIELD_NUMBER: _ClassVar[int]
+    SHARES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     energy_price: _containers.RepeatedScalarFieldContainer[int]
@@ -294,7 +337,8 @@ class IntervalResult(_message.Message):
     balance_sign: _containers.RepeatedScalarFieldContainer[int]
     imbalance_w: _containers.RepeatedScalarFieldContainer[int]
     moves: _containers.RepeatedCompositeFieldContainer[Moves]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ...) -> None: ...
+    shares: Shares
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ...) -> None: ...
 
 class Moves(_message.Message):
     __slots__ = ("column", "move_fine")
@@ -363,7 +407,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -376,6 +420,7 @@ class IntervalVote(_message.Message):
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
+    CALL_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -388,7 +433,8 @@ class IntervalVote(_message.Message):
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
     sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
     stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ...) -> None: ...
+    call_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -399,7 +445,7 @@ class RoundOpening(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalOpening, _Mapping]]] = ...) -> None: ...
 
 class IntervalOpening(_message.Message):
-    __slots__ = ("interval", "round", "flowgates", "tie_line", "outage_limits", "outage_reach_w", "loss_rows", "stated_rows")
+    __slots__ = ("interval", "round", "flowgates", "tie_line", "outage_limits", "outage_reach_w", "loss_rows", "stated_rows", "call_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -408,6 +454,7 @@ class IntervalOpening(_message.Message):
     OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
+    CALL_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -416,4 +463,5 @@ class IntervalOpening(_message.Message):
     outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
     stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ...) -> None: ...
+    call_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ...) -> None: ...
