@@ -18,6 +18,8 @@ from topology.pickup import stays_supplied
 from topology.units import W_PER_MW
 
 _NONE = np.zeros(0, dtype=np.int64)
+Graph = tuple[IntArray, IntArray]
+"""The nodes at both ends of each line."""
 
 
 class LostInfeed(NamedTuple):
@@ -51,36 +53,39 @@ class LostInfeed(NamedTuple):
         return np.where((self.other_end >= 0) & (island[self.other_end] == island), 0, self.sign)
 
 
-def lost_infeeds(network: DcNetwork) -> list[LostInfeed]:
-    """Return the outages of a whole network or a region that take power from an island."""
+def lost_infeeds(network: DcNetwork, graph: Graph | None = None) -> list[LostInfeed]:
+    """Return the outages of a network that take power from an island.
+
+    A region needs a `graph` that also has the paths through other regions. Its own buses and lines come first there.
+    """
     if network.security is None or not (network.terminals or any(joint.cut_off for joint in network.joint_outages)):
         return []
     line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
     terminal_of = {terminal.id: terminal for terminal in network.terminals}
-    outages = []
+    outages: list[LostInfeed | None] = []
     for joint in network.joint_outages:
         branches = [branch for branch in joint.choices[0] if branch in line_of]
         terminals = [terminal_of[branch] for branch in branches if branch in terminal_of]
         failing = np.array([line_of[branch] for branch in branches], dtype=np.int64)
         if terminals and len(terminals) == len(branches):
             outages.append(LostInfeed.of_terminals(joint.name, terminals, failing, network.to_bus[failing]))
-        elif (terminals or joint.cut_off) and (outage := _with_real_branches(network, joint, failing, terminals)):
-            outages.append(outage)
-    return outages
+        elif terminals or joint.cut_off:
+            outages.append(_with_real_branches(network, graph, joint, failing, terminals))
+    return [outage for outage in outages if outage]
 
 
 def _with_real_branches(
-    network: DcNetwork, joint: JointOutage, failing: IntArray, terminals: Sequence[Terminal]
+    network: DcNetwork, graph: Graph | None, joint: JointOutage, failing: IntArray, terminals: Sequence[Terminal]
 ) -> LostInfeed | None:
     """Return an outage with real branches, or None if switching has changed the parts that it cuts off."""
-    part = _parts_without(network, failing)
+    part = _parts_without(network, failing, graph)
     ends = np.stack([network.from_bus[failing], network.to_bus[failing]])
     marked = {*joint.cut_off, *(terminal.id for terminal in terminals)}
     is_marked = np.array([[network.bus_ids[bus] in marked for bus in side] for side in ends.tolist()], dtype=np.bool_)
     is_cut_off = np.isin(part, part[ends[is_marked]])
     supplied_ends = ends[~is_marked]
     # Each island must go on in exactly one part.
-    is_one_part = len({*part[supplied_ends]}) == len({*network.components[ends.ravel()]})
+    is_one_part = len({*part[supplied_ends]}) == len({*_parts_without(network, _NONE, graph)[ends.ravel()]})
     if not (is_marked.any() and is_one_part) or is_cut_off[supplied_ends].any():
         return None
     is_opened = np.zeros(len(failing), dtype=np.bool_)
@@ -102,9 +107,10 @@ def _other_ends(branches: Sequence[str], terminals: Sequence[Terminal]) -> IntAr
     return np.array([branches.index(other_of[branch]) if branch in other_of else -1 for branch in branches], np.int64)
 
 
-def _parts_without(network: DcNetwork, failing: IntArray) -> IntArray:
-    from_bus = np.delete(network.from_bus, failing)
-    return component_labels(from_bus, np.delete(network.to_bus, failing), network.bus_count)
+def _parts_without(network: DcNetwork, failing: IntArray, graph: Graph | None = None) -> IntArray:
+    from_node, to_node = graph or (network.from_bus, network.to_bus)
+    nodes = max(network.bus_count, 1 + int(np.append(from_node, to_node).max(initial=0)))
+    return component_labels(np.delete(from_node, failing), np.delete(to_node, failing), nodes)
 
 
 def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:

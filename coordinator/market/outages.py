@@ -278,7 +278,7 @@ def joints_of(network: DcNetwork, ends: tuple[IntArray, IntArray]) -> list[Joint
     """Return the joint outages of a whole network or a region. `ends` is the graph in which its lines come first."""
     terminals = {terminal.id for terminal in network.terminals}
     of_lines = [one for one in network.joint_outages if not one.cut_off and terminals.isdisjoint(one.choices[0])]
-    infeeds = (Joint(outage.name, outage.failing, outage) for outage in lost_infeeds(network))
+    infeeds = (Joint(outage.name, outage.failing, outage) for outage in lost_infeeds(network, ends))
     return [*joints_on(of_lines, network.branch_ids, ends), *infeeds]
 
 
