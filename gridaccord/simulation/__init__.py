@@ -35,10 +35,6 @@ ac_check     the AC check of the dispatches
 transfers    the payments between regions
 loss_refunds  shares the surplus of losses
 tally        fills the tables of `figures`, and adds them up
-pickup_limits  the limits that a dispatch lacks, if units are to pick up lost power
-pickup_search  the cheapest dispatch within such limits
-pickup_bound   a cost that no secure dispatch is below
-pickup_clearing  clears the intervals of a network in which units or links can fail
 simulation   offers, clearing and payments, one interval after another
 graph        one interval of a result as a networkx graph
 result       the data frames of a simulation

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from coordinator.commitment.reserves import shortage_price
 from coordinator.interval.party.dispatch import Offered, scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.clearing import limits_of
@@ -22,11 +23,13 @@ from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
+from coordinator.market.outages import ROOM
 from coordinator.market.voltages import Voltages
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, FlowSum
+from topology.dc import DcNetwork
+from topology.pickup import Responder
 from topology.shifters import chosen_shifts_deg
 from topology.units import W_PER_MW
 
@@ -51,8 +54,8 @@ class Dispatch:
     line_price: IntArray | None = None
     region_of_bus: IntArray | None = None
     """After a coupling: the number of each bus's region."""
-    pickup_gap_per_h: float = 0.0
-    """The most that a dispatch with another pick-up of lost power could save."""
+    room: Sequence[LimitResult] = ()
+    """The limits on the room of responders. They are no congestion, and show in the prices of terminals."""
     feeder_export_w: tuple[int, ...] = ()
     """The export of each bidding feeder at its head."""
     feeder_gap_per_h: float = 0.0
@@ -62,6 +65,11 @@ class Dispatch:
     def solved_network(self) -> DcNetwork:
         assert self.network is not None, "a simulation's dispatch has its network"
         return self.network
+
+    @property
+    def missing_room_w(self) -> int:
+        """The sum over all outages of the power that responders could not pick up."""
+        return sum(limit.overload_w for limit in self.room)
 
     @property
     def voltages(self) -> Voltages | None:
@@ -101,6 +109,7 @@ class Dispatch:
         """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""
         accepted = Columns.of(book, rules).price_per_mwh @ accepted_columns_w(book, self.power_w)
         overloads = sum(one.overload_w for one in self.limits) * rules.line_violation_micro_per_mwh / MICRO
+        overloads += self.missing_room_w * shortage_price(rules) / MICRO
         return float((accepted + overloads) / W_PER_MW + book.constant_per_h(rules))
 
 
@@ -121,16 +130,6 @@ class DirectClearing:
         self._names = names
         self._least_shifts = LeastShifts(network, rules)
         self._is_load = np.zeros(len(site), np.bool_) if is_load is None else is_load
-
-    def use_sums(self, sums: tuple[FlowSum, ...]) -> None:
-        """Keep these limits besides those of the network, until the next call."""
-        self._direct.use_sums(sums)
-        self._least_shifts.further_sums = sums
-
-    def without_sums(self) -> direct.DirectClearing:
-        """Drop the further limits, and return the solver with the network's limits that it has met."""
-        self.use_sums(())
-        return self._direct
 
     def clear(self, book: Book, *, any_prices: bool = False) -> Dispatch | None:
         """Return the optimum, or None if only the coupling can decide it.
@@ -156,9 +155,14 @@ class DirectClearing:
         )
         if found is None:
             return None
+        limits, room = _apart_from_room(found.limits)
+        if sum(abs(limit.shadow_price_per_mwh) for limit in room) > 2 * shortage_price(self._rules) / MICRO:
+            # Room may be so dear that demand is shed for it. Only the hub lowers its weight.
+            return None
         power_w = np.rint(columns.power_w(found.accepted_w))
         flows_w = self._least_shifts.flows_w(found.flow_w, found.link_w)
-        return Dispatch(power_w, found.lmp, *flows_w, found.limits, None, self._network, found.rows, found.line_price)
+        solved = self._network, found.rows, found.line_price
+        return Dispatch(power_w, found.lmp, *flows_w, limits, None, *solved, room=room)
 
 
 class CoupledClearing:
@@ -175,7 +179,7 @@ class CoupledClearing:
         site = np.array([at[one][1] for one in sites], dtype=np.int64)
         self._members = [(np.array(own, np.int64), tuple(names[one] for one in own), site[own]) for own in members]
 
-    def clear(self, interval: Interval, book: Book) -> Dispatch:
+    def clear(self, interval: Interval, book: Book, responders: Sequence[Responder] = ()) -> Dispatch:
         """Return the optimum. Raises RoundLimitError, CertificateError, SolverError."""
         cut, given = self._market.cut, []
         for region, (places, names, site) in zip(cut.regions, self._members, strict=True):
@@ -183,16 +187,22 @@ class CoupledClearing:
             table = tabulate(own.at_sites(names, site, len(region.network.site_ids)), self._market.rules)
             given.append(Offered(region.network, table, site, own.fixed_w, own.sheddable_w.astype(np.int64)))
         steps, power_w = [one.table.steps for one in given], np.zeros(len(book.fixed_w))
-        outcome = self._market.couple(interval, steps)
+        outcome = self._market.couple(interval, steps, responders)
+        network = self._market.network
         for (places, _, _), offered, clearing in zip(self._members, given, outcome.clearings, strict=True):
             power_w[places] = [row.power_w for row in scheduled(offered, clearing)]
         whole = combined_clearing(cut, outcome, steps)[1]
         flow_w, link_w = (one.astype(np.float64) for one in (whole.flow_w(cut.network), whole.link_w))
         if cut.network.resistance is None:  # Otherwise other angles would have other losses.
-            flow_w, link_w = self._least_shifts.flows_w(flow_w, link_w)
+            least_shifts = LeastShifts(network, self._market.rules) if responders else self._least_shifts
+            flow_w, link_w = least_shifts.flows_w(flow_w, link_w)
         lmp = from_fixed(whole.price, PRICE_BITS) / MICRO
-        limits = limits_of(cut.network, whole)
+        limits, room = _apart_from_room(limits_of(network, whole))
         line_price = whole.shadow_price + whole.added_price()
         return Dispatch(
-            power_w, lmp, flow_w, link_w, limits, outcome, cut.network, whole.limits, line_price, cut.member_of_bus
+            power_w, lmp, flow_w, link_w, limits, outcome, network, whole.limits, line_price, cut.member_of_bus, room
         )
+
+
+def _apart_from_room(limits: Sequence[LimitResult]) -> tuple[list[LimitResult], list[LimitResult]]:
+    return [limit for limit in limits if limit.kind != ROOM], [limit for limit in limits if limit.kind == ROOM]

@@ -148,12 +148,6 @@ PRICE_OF_UNPLANNED_CHARGING = Code(
     "a vehicle with `plans_ahead: false` cannot charge at full power, so its bid of 5,000 per MWh sets the price",
     "let the vehicle plan ahead, or lower its `power_mw`",
 )
-HEADROOM_NOT_IN_DAY_AHEAD_PRICE = Code(
-    "headroom-not-in-day-ahead-price",
-    Kind.EVENT,
-    "real time holds units back for the outage of a unit or link, but day-ahead prices leave out that cost",
-    "read the real-time prices, or use `commitment` instead of `day_ahead`",
-)
 OPERATOR_DEFICIT = Code(
     "operator-deficit",
     Kind.EVENT,
@@ -178,20 +172,6 @@ CONNECTION_BELOW_FLOOR = Code(
     Kind.EVENT,
     "the limit of a connection is below its floor, because the floor is not safe",
     "lower the floor in `connection_limits`, or reinforce the feeder",
-)
-LOCAL_PICKUP_OPTIMUM = Code(
-    "local-pickup-optimum",
-    Kind.INEXACT_RESULT,
-    "a secure dispatch with another pick-up of lost power might be cheaper by more than 0.1 %",
-    "give fewer units a `pickup_share`, or secure fewer outages",
-    ("costs", "prices", "dispatch", "payments"),
-)
-PLAN_WITH_FIXED_PICKUP = Code(
-    "plan-with-fixed-pickup",
-    Kind.INEXACT_RESULT,
-    "the plans of units and stores assume fixed shares of the pick-up, and so misjudge a full line",
-    "give the `pickup_share` only to units that always run and have room",
-    ("costs", "prices", "dispatch", "payments"),
 )
 PAYMENTS_NOT_AT_LMP = Code(
     "payments-not-at-lmp",

@@ -24,6 +24,7 @@ from coordinator.market.tree.session import TreeSession
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation import money
 from topology.grid import Grid
+from topology.pickup import Responder
 from topology.regions import RegionCut
 from topology.varying import Values, of_network, varied_grid
 
@@ -57,6 +58,8 @@ class RegionalMarket:
         )
         self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
+        self.network = cut.network
+        """The network with the responders of the last interval."""
         self.losses: Losses | None = None
         """The agreed losses of the last interval. A central optimum is comparable only if it has the same rows."""
         self.given: tuple[Limits, ...] = ()
@@ -67,16 +70,22 @@ class RegionalMarket:
         """The size of the boundary equivalents in bytes. Regions send them once for each topology."""
         return self._session.setup_traffic.total
 
-    def couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
+    def couple(self, interval: Interval, steps: Sequence[StepTable], responders: Sequence[Responder] = ()) -> Outcome:
         """Couple one interval. `steps` has one table of offer steps for each region.
 
         Raises RoundLimitError, CertificateError, SolverError.
         """
+        session = self._session
+        has_pickup = bool(self.cut.network.terminals)
+        if has_pickup and isinstance(session, CouplingSession):
+            session.use_responders(responders)
         if self._unit == 1:
             outcome = self._couple(interval, steps)
         else:
             outcome = self._couple(interval, [*map(money.steps_in_larger_unit, steps)])
             outcome = money.outcome_in_usual_unit(outcome, steps)
+        if has_pickup and isinstance(session, CouplingSession):
+            self.network = session.network_of(outcome)
         self.losses, self.given = combined_losses(self.cut, outcome), combined_voltages(self.cut, outcome)
         return outcome
 
@@ -88,7 +97,7 @@ class RegionalMarket:
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:
         """Solve one interval centrally, as one optimization with the data of all regions. Raises SolverError."""
         table = combined_table(self.cut, steps)
-        return solve_central(Problem(self.cut.network, table, self.rules, self.losses, self.given))
+        return solve_central(Problem(self.network, table, self.rules, self.losses, self.given))
 
 
 class ChangingMarket:

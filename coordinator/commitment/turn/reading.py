@@ -75,4 +75,4 @@ def read_disclosures(messages: Mapping[str, bytes], own: str, rules: MarketRules
 def _shared(disclosure: Disclosure) -> object:
     networks = [(one.balances, one.rows, one.links) for one in disclosure.networks]
     used = [[(period.network, period.weight_ppm) for period in span.periods] for span in disclosure.spans]
-    return disclosure.assets.duration_s, networks, used, [infeed.links for infeed in disclosure.infeeds]
+    return disclosure.assets.duration_s, networks, used

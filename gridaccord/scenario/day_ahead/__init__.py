@@ -3,7 +3,6 @@
 reserves    the reserves that the day-ahead market buys in each region, and their holders
 stores      describes a store in the records of the stage
 inputs      the units, stores and expected offers of each region, day by day
-infeeds     the outages for which a plan commits room
 offered     replaces the true costs in these inputs by the offers of strategies
 outages     the units and lines that have less capacity than their forecast
 holders     lets dispatchable generators hold reserve by default

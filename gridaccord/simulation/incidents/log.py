@@ -50,11 +50,6 @@ class Kind(Enum):
         codes.FEEDER_RESERVE,
         "feeders keep a reserve to their limits, and may curtail or shed more than needed ({names})",
     )
-    PICKUP_COST = (
-        codes.LOCAL_PICKUP_OPTIMUM,
-        "a secure dispatch with another pick-up might save up to {total} ({names})",
-    )
-    FIXED_PICKUP = codes.PLAN_WITH_FIXED_PICKUP, "plans misjudge the flows after outages, by up to {peak} MW ({names})"
     PRICE_CAP = codes.PRICE_AT_CAP, "prices reach the cap, with up to {peak} per MWh (bus {names})"
     PRICE_FLOOR = codes.PRICE_AT_FLOOR, "prices reach the floor, with down to -{peak} per MWh (bus {names})"
     RESERVE = codes.UNDELIVERED_RESERVE, "up to {peak} MW of reserve cannot be delivered ({names})"
@@ -90,15 +85,23 @@ class Kind(Enum):
         codes.PRICE_OF_UNPLANNED_CHARGING,
         "vehicles that ignore prices raise the price to {peak} per MWh ({names})",
     )
-    HEADROOM = (
-        codes.HEADROOM_NOT_IN_DAY_AHEAD_PRICE,
-        "day-ahead prices leave out the cost of headroom, which is up to {peak} per MWh ({names})",
-    )
     DEFICIT = codes.OPERATOR_DEFICIT, "the operators have a deficit of {total} ({names})"
     # Only the stored parts of earlier studies have these kinds.
     INSIDE_LIMIT = (
         _retired_note("stores-inside-limit"),
         "prices behind a limit miss the plans of stores by up to {peak} per MWh ({names})",
+    )
+    PICKUP_COST = (
+        _retired_doubt("local-pickup-optimum"),
+        "a secure dispatch with another pick-up might save up to {total} ({names})",
+    )
+    FIXED_PICKUP = (
+        _retired_doubt("plan-with-fixed-pickup"),
+        "plans misjudge the flows after outages, by up to {peak} MW ({names})",
+    )
+    HEADROOM = (
+        _retired_doubt("headroom-not-in-day-ahead-price"),
+        "day-ahead prices leave out the cost of headroom, which is up to {peak} per MWh ({names})",
     )
     ROUNDING = _retired_note("price-set-by-rounding"), "offers set the price with at most {peak} W ({names})"
     BOTH_WAYS = _retired_doubt("link-both-ways"), "links carry up to {peak} MW both ways at once ({names})"

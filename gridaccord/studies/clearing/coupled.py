@@ -20,23 +20,21 @@ from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.curved_losses import PER_MWH, loss_error
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
 from coordinator.market.last_mw import without_rounding
-from coordinator.market.limits import FlowSums, LimitResult
+from coordinator.market.limits import LimitResult
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, shared_pro_rata
-from coordinator.market.outages import OutageLimits
+from coordinator.market.outages import ROOM, OutageLimits
 from coordinator.market.sites import injection_at_buses, values_at_sites
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH, LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Columns, accepted_columns_w
 from gridaccord.simulation.outcome import ClearedOutcome
-from gridaccord.simulation.pickup_limits import PICKUP
 from gridaccord.simulation.simulation import Simulation
 from topology.arrays import FloatArray, IntArray, sums_by, to_whole
 from topology.composites import extra_buses
 from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
-from topology.lost_infeed import OutageSum
 from topology.terminals import own_lmp_labels, shown_own_lmp
 from topology.units import W_PER_MW
 
@@ -143,7 +141,7 @@ class IntervalResult:
         self.outages = [limit for limit in self.full_outages if limit["shadow_price"] >= LEAST_SHADOW_PRICE_PER_MWH]
         results = [(kind, limit) for kind in cleared.rows for limit in kind.results(self._network, self._flow_w)]
         others = (limit for kind, limit in results if not isinstance(kind, Losses))
-        self.limits = [_limit_row(limit) for limit in others if limit.kind not in ("outage", PICKUP)]
+        self.limits = [_limit_row(limit) for limit in others if limit.kind not in ("outage", ROOM)]
         """The limits of further kinds that bind, such as interfaces."""
         own_lmps = zip(own_lmp_labels(self._network), shown_own_lmp(self._network, cleared.lmp).tolist(), strict=True)
         self.own_lmp = {label: lmp for label, lmp in own_lmps if not isnan(lmp)}
@@ -160,7 +158,7 @@ class IntervalResult:
         self.curtailed = self._curtailed(cut_w)
         self.violations = self._violations()
         overload_w = sum(limit.overload_w for limit in cleared.limits if limit.kind == "line")
-        overload_w += sum(limit.overload_w for _, limit in results)
+        overload_w += sum(limit.overload_w for _, limit in results if limit.kind != ROOM)
         self.penalties = {
             "shed": self._penalty(sum(shed_w.values()), self._rules.value_of_lost_load_micro_per_mwh),
             "curtailed": self._penalty(sum(cut_w.values()), self._rules.value_of_lost_load_micro_per_mwh),
@@ -169,8 +167,6 @@ class IntervalResult:
         """The parts of the objective that nobody pays."""
         if cleared.losses is not None:
             self._add_losses(cleared.losses)
-        # The certificate covers only the chosen pick-up of lost power.
-        self.gap += cleared.pickup_gap_per_h
 
     @property
     def figures(self) -> Row:
@@ -400,13 +396,12 @@ class IntervalResult:
         for limits in self._cleared.rows:
             if isinstance(limits, OutageLimits):
                 yield from self._after_lost_branches(limits)
-            elif isinstance(limits, FlowSums):
-                yield from self._after_lost_infeeds(limits)
 
     def _after_lost_branches(self, limits: OutageLimits) -> Iterator[Sequence[object]]:
-        """Yield the limits that are full after the outage of a branch, the dearest first."""
+        """Yield the limits that are full after an outage, the dearest first."""
         network = self._network
         assert network.security is not None, "only a secured network has such limits"
+        limits = limits[~limits.is_room]
         limits = limits[np.argsort(-np.abs(limits.shadow_price), kind="stable")]
         after = network.security[limits.line]
         price = from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
@@ -417,14 +412,6 @@ class IntervalResult:
             names = network.branch_ids[limits.line[row]], limits.outage_name(row, network)
             powers_mw = after_w.item(row) / W_PER_MW, limit_w.item(row) / W_PER_MW
             yield *names, limits.factor.item(row) / (1 << FACTOR_BITS), *powers_mw, abs(price.item(row))
-
-    def _after_lost_infeeds(self, sums: FlowSums) -> Iterator[Sequence[object]]:
-        """Yield the limits that bind after units have picked up lost power. The dearest piece gives the factor."""
-        by_name = {sums.sums[row].label: sums.sums[row] for row in np.argsort(np.abs(sums.shadow_price)).tolist()}
-        for result in sums.results(self._network, self._flow_w):
-            if isinstance(limit := by_name[result.name], OutageSum):
-                powers_mw = result.flow_w / W_PER_MW, result.limit_w / W_PER_MW
-                yield limit.line, limit.outage, limit.factor, *powers_mw, result.shadow_price_per_mwh
 
     def _shed(self, shed_w: Mapping[str, int]) -> list[Row]:
         at_buses_w = Counter[str]()

@@ -256,12 +256,11 @@ class Study:
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
         latest = self.simulation.markets.latest
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
-        network = latest.cut.network if grid.terminals or (grid.shifters and is_latest) else market.network_of(grid)
+        network = latest.network if grid.terminals or (grid.shifters and is_latest) else market.network_of(grid)
         rules = market.parameters.rules
-        days = self.simulation.days
         offers = (
             self._offers
-            if market.ahead or (days and days.lacks_units)
+            if market.ahead
             else refined(network, self._shown(market.offers(number)), demand_w, rules).offers
         )
         agreed = (latest.losses, latest.given) if is_latest else (None, ())

@@ -29,6 +29,7 @@ class Accuracy(TypedDict):
     horizon: float
     stores: float
     pickup: NotRequired[float]
+    """Only the parts of earlier releases have this."""
     feeders: NotRequired[float]
     losses: NotRequired[float]
     rounding: NotRequired[float]
@@ -52,8 +53,6 @@ def accuracy_of(simulation: Simulation, span: Span) -> Accuracy:
         horizon=max(excess - gaps, 0.0),
         stores=outlook.excess_cost(span.start_s, span.end_s) + simulation.planned_price_gap_cost,
     )
-    if setting.market.case.grid.terminals:
-        accuracy["pickup"] = simulation.pickup_gap_cost
     if setting.market.bidding_feeders:
         accuracy["feeders"] = simulation.feeder_gap_cost
     if setting.market.bidding_feeders and setting.scenario.losses:

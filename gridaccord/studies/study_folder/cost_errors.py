@@ -38,7 +38,7 @@ class CostErrors(TypedDict):
     stores: float
     """What the stores could save at most if they planned all intervals together, with the same units running."""
     pickup: NotRequired[float]
-    """If units or links can fail: the cost of each interval, less the bound for any secure dispatch of its offers."""
+    """Only studies of earlier releases have this, which searched for the pick-up of lost power."""
     feeders: NotRequired[float]
     """With `bid_in_parent`: what the feeders could have earned in addition, at the prices of their parents."""
     losses: NotRequired[float]
@@ -139,7 +139,7 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
             return f"set `plan_gap: 0.0001`, and raise `plan_nodes`{of_losses}"
         return ("lower `plan_gap`, and raise `plan_nodes`" if gap else "raise `plan_nodes`") + of_losses
     if source == "pickup":
-        return "give fewer units a `pickup_share`"
+        return "repeat the study"
     if source in ("feeders", "losses"):
         return "give the `feeders` `bids: false`" if settings.get("feeders") else "leave out `bid_in_parent`"
     if source == "samples":

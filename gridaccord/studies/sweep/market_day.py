@@ -215,7 +215,7 @@ def _figures_of(
             network = cleared.solved_network
     elif (network.terminals or network.shifters) and not is_alone:
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
-        network = simulation.markets.latest.cut.network
+        network = simulation.markets.latest.network
     central = solve_central(Problem(network, steps, rules, *agreed))
     lmps: dict[str, list[float]] = {}
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
