@@ -2,7 +2,7 @@
 
 Commands, studies, runs and pages all get their verdict from here. The check changes no dispatch and no price.
 
-responders  the range within which each unit can pick up lost power
+responders  the units that pick up lost power, with their shares and ranges
 bus_tree    the buses behind each bridge, and the flows that further injections cause
 outages     the outages of a network, the buses that each cuts off, and whether the market secures it
 small_cuts  rules out the outages that cut off too little to overload a line

@@ -1,7 +1,8 @@
 """The contingency analysis of one network in the DC model.
 
-An outage first takes away the power of its units, its links and the buses that it cuts off. Running units pick that up
-(see `topology.pickup`). The flows of its lines then move to other lines, by the market's own `OutageFactors`.
+An outage first takes away the power of its units, its links and the buses that it cuts off. Each responder adds its
+fixed part (see `topology.pickup`), and what exceeds its range is missing. The flows of the failing lines then move to
+other lines, by the market's own `OutageFactors`.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ import scipy.sparse as sp
 from coordinator.market.outages import Joint, OutageFactors
 from gridaccord.simulation.security.bus_tree import BusTree
 from gridaccord.simulation.security.outages import Outage
+from gridaccord.simulation.security.responders import Responders
 from gridaccord.simulation.security.small_cuts import Infeeds, SmallCuts
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.grid import ELECTRICITY
-from topology.pickup import Responders
 
 TOLERANCE_W = 1_000
 """A flow may exceed its limit by this much, and this much power may be missing. The market rounds to less."""
@@ -31,14 +32,13 @@ _BLOCK_ENTRIES = 1 << 17
 
 
 class OperatingPoint(NamedTuple):
-    """A dispatch. `injection_w` and `demand_w` are by bus, and `responder_w` has the power of each responder."""
+    """A dispatch. `injection_w` and `demand_w` are by bus."""
 
     flow_w: FloatArray
     injection_w: FloatArray
     demand_w: FloatArray
     infeeds: Infeeds
     responders: Responders
-    responder_w: FloatArray
 
 
 class Rebalanced(NamedTuple):
@@ -97,7 +97,7 @@ class ContingencyAnalysis:
             columns = (column.tolist() for column in self._screen.overloaded(point.flow_w, TOLERANCE_W))
             for line, failing, after_w in zip(*columns, strict=True):
                 yield Finding(self._screened[failing], line, after_w)
-        dispatch = point.injection_w, point.infeeds, point.responders, point.responder_w
+        dispatch = point.injection_w, point.infeeds, point.responders
         others = compress(self._others, ~self._small_cuts.are_harmless(*dispatch, *self._room_w(point)))
         is_any_tighter = self._is_tighter.any()
         outages = [outage for outage in others if is_any_tighter or _has_effect(outage, point)]
@@ -153,14 +153,17 @@ class ContingencyAnalysis:
         survives &= is_supplied[:, units.bus]
         picked_up_w = np.zeros(survives.shape)
         missing_w = np.zeros(len(outages))
+        is_secured = np.array([outage.is_secured for outage in outages], dtype=np.bool_)
         for island in np.unique(island_of[change_w.any(axis=0)]).tolist():
             is_inside = island_of == island
             lost_w = -(change_w @ is_inside.astype(np.float64))
-            own_w = units.each_picked_up_w(lost_w, point.responder_w, survives & is_inside[units.bus])
+            parts_w = units.parts_w(lost_w, survives & is_inside[units.bus])
+            own_w = parts_w.clip(-units.room_w(-1), units.room_w(1))
             picked_up_w += own_w
             _add_at_buses(change_w, units.bus, own_w)
             rest_w = lost_w - own_w.sum(axis=1)
-            missing_w += np.maximum(rest_w, 0)
+            # A surplus sheds no demand. It counts only if the market should have kept room downwards for it.
+            missing_w += np.maximum(rest_w, 0) + is_secured * np.maximum(own_w - parts_w, 0).sum(axis=1)
             for row in np.flatnonzero(np.abs(rest_w) > 1).tolist():
                 change_w[row] += _last_resort_w(point, change_w[row], is_inside & is_supplied[row], rest_w[row])
         return Rebalanced(change_w, picked_up_w, missing_w)
@@ -173,7 +176,7 @@ def _add_at_buses(change_w: FloatArray, bus: IntArray, power_w: FloatArray) -> N
 
 
 def _last_resort_w(point: OperatingPoint, change_w: FloatArray, remains: BoolArray, rest_w: float) -> FloatArray:
-    """Return the change that balances an island whose units are at their limits.
+    """Return the change that balances an island whose responders cannot give their parts.
 
     If power is missing, relays shed all demand by the same share. With a surplus, all supply falls by the same share.
     """

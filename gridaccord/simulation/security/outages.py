@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import cache
 from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
 
 from gridaccord.simulation.security.bus_tree import BusTree
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.composites import BACK
-from topology.dc import DcNetwork, component_labels, outages_by_name, selected_outages
+from topology.dc import DcNetwork, JointOutage, component_labels, selected_outages
 from topology.grid import ELECTRICITY, Grid, NamedOutage
+from topology.lost_infeed import cut_off_buses, lost_infeeds
 from topology.pickup import stays_supplied
 
 _NO_BUSES = np.zeros(0, dtype=np.int64)
@@ -50,12 +52,68 @@ def outages_of_network(network: DcNetwork, units: Iterable[str]) -> dict[NamedOu
     is_electric = np.array(network.carriers) == ELECTRICITY
     can_fail = network.security.can_fail
     fails_alone = can_fail if network.secures_groups else is_electric[network.from_bus]
-    lines = compress(zip(network.branch_ids, can_fail.tolist(), strict=True), fails_alone)
+    lines = compress(zip(network.branch_ids, can_fail.tolist(), strict=True), fails_alone[: network.real_branch_count])
     links = (link.removesuffix(BACK) for link in compress(network.link_ids, is_electric[network.link_from]))
     outages = {NamedOutage(line, (line,)): is_selected for line, is_selected in lines}
-    outages |= {NamedOutage(joint.name, joint.choices[0]): True for joint in network.joint_outages}
     outages |= {NamedOutage(f"link-{link}", links=(link,)): False for link in links}
-    return outages | {NamedOutage(f"unit-{unit}", units=(unit,)): False for unit in units}
+    outages |= {NamedOutage(f"unit-{unit}", units=(unit,)): False for unit in units}
+    return outages | dict.fromkeys(_joint_elements(network).values(), True)
+
+
+def _joint_elements(network: DcNetwork) -> dict[JointOutage, NamedOutage]:
+    """Return the branches, units and links that fail in each joint outage of a market's network."""
+    terminal_of = {terminal.id: terminal for terminal in network.terminals}
+    elements = {}
+    for joint in network.joint_outages:
+        terminals = [terminal_of[branch] for branch in joint.choices[0] if branch in terminal_of]
+        elements[joint] = NamedOutage(
+            joint.name,
+            branches=tuple(branch for branch in joint.choices[0] if branch not in terminal_of),
+            units=tuple(terminal.element for terminal in terminals if terminal.kind == "unit"),
+            links=tuple(dict.fromkeys(terminal.element for terminal in terminals if terminal.kind == "link")),
+        )
+    return elements
+
+
+class SecuredOutages:
+    """The outages that the network of a market secures."""
+
+    def __init__(self, market: DcNetwork) -> None:
+        assert market.security is not None, "only a secure network has outages"
+        self._market = market
+        self._in_service = set(market.branch_ids)
+        self._can_fail = market.security.can_fail
+        self._of_lines: dict[str, JointOutage] = {}
+        self._infeeds: dict[Hashable, JointOutage] = {}
+        taking_power = {outage.name for outage in lost_infeeds(market)}
+        for joint, elements in _joint_elements(market).items():
+            if joint.name in taking_power:
+                self._infeeds |= dict.fromkeys(self._keys(elements), joint)
+            elif not (joint.cut_off or elements.units or elements.links):
+                self._of_lines[joint.name] = joint
+
+    def _keys(self, outage: NamedOutage) -> tuple[Hashable, Hashable]:
+        """The market may list the same elements under another name, or keep a line of an outage that it names."""
+        injections = frozenset(outage.elements) - {("branch", branch) for branch in outage.branches}
+        return (outage.id, injections), (frozenset(self._in_service.intersection(outage.branches)), injections)
+
+    def infeed(self, outage: NamedOutage) -> JointOutage | None:
+        """Return the joint outage by which the market secures the power that an outage takes from an island."""
+        return next((self._infeeds[key] for key in self._keys(outage) if key in self._infeeds), None)
+
+    def cut_off(self, infeed: JointOutage) -> IntArray:
+        """Return the real buses that the market lets such an outage cut off."""
+        return np.flatnonzero(cut_off_buses(self._market, infeed)[: self._market.real_bus_count])
+
+    def has_lines(self, outage: NamedOutage, failing: tuple[int, ...], opened: tuple[int, ...]) -> bool:
+        """Return whether the market secures an outage of lines that takes no power from any island."""
+        if outage.units or outage.links:
+            return False
+        if len(failing) == len(opened) == 1 and self._can_fail[failing[0]]:
+            return True
+        # The market keeps a line to each idle part, such as the star point of a transformer.
+        joint = self._of_lines.get(outage.id)
+        return joint is not None and len(self._in_service.intersection(joint.choices[0])) == len(opened)
 
 
 class Splits:
@@ -101,20 +159,20 @@ class Splits:
 
 
 def placed_outages(
-    network: DcNetwork, outages: Mapping[NamedOutage, bool], demand_w: FloatArray, grid: Grid | None
+    network: DcNetwork,
+    outages: Mapping[NamedOutage, bool],
+    secured: SecuredOutages,
+    demand_w: FloatArray,
+    has_supply: BoolArray,
 ) -> Iterator[Outage]:
-    """Yield the outages that have an element in service. `network` has only real buses, and `grid` is the market's."""
+    """Yield the outages that have an element in service. `network` has only real buses.
+
+    `has_supply` marks the buses with a unit or the end of a link.
+    """
     line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
     splits = Splits(network, demand_w)
-    has_pickup = bool(grid and grid.terminals)
-    has_plant = np.zeros(network.bus_count, dtype=np.bool_)
-    if grid:
-        real_bus = {terminal.id: terminal.bus for terminal in grid.terminals}
-        plants = {real_bus.get(unit.bus, unit.bus) for unit in grid.producers}
-        has_plant[:] = [bus in plants for bus in network.bus_ids]
-    secures_plants = bool(grid and has_pickup and "units" in grid.security)
-    named = outages_by_name(grid) if grid and has_pickup else set()
-    joints = {joint.name: joint for joint in network.joint_outages}
+    splits_by_supply = cache(lambda: Splits(network, has_supply.astype(np.float64)))
+    supply_in = np.bincount(network.components, has_supply)
     seen = set()
     for elements in sorted(outages, key=lambda outage: not outages[outage]):
         failing = tuple(sorted(line_of[branch] for branch in elements.branches if branch in line_of))
@@ -123,13 +181,11 @@ def placed_outages(
             continue
         seen.add(key)
         opened, cut_off = splits.after(failing)
-        is_named = (elements.branches[0] if len(elements.branches) == 1 else elements.id) in named
-        if elements.units or elements.links:
-            can_secure = has_pickup
-        elif not cut_off.size or is_named or (secures_plants and has_plant[cut_off].any()):
-            can_secure = True
-        else:
-            # The market keeps a line to each idle part, such as the star point of a transformer.
-            joint = joints.get(elements.id)
-            can_secure = joint is not None and sum(branch in line_of for branch in joint.choices[0]) == len(opened)
-        yield Outage(elements, outages[elements], outages[elements] and can_secure, opened, cut_off)
+        infeed = secured.infeed(elements)
+        is_secured = infeed is not None or secured.has_lines(elements, failing, opened)
+        if infeed and infeed.cut_off:
+            cut_off = secured.cut_off(infeed)
+        elif cut_off.size and not is_secured and has_supply[cut_off].sum() == supply_in[network.components[cut_off[0]]]:
+            # Most of the demand loses all of its supply, which no dispatch can prevent. So the other part goes on.
+            cut_off = splits_by_supply().after(failing)[1] if has_supply[cut_off].any() else cut_off
+        yield Outage(elements, outages[elements], is_secured, opened, cut_off)

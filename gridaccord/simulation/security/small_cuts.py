@@ -18,9 +18,9 @@ import numpy as np
 
 from gridaccord.simulation.security.bus_tree import BusTree
 from gridaccord.simulation.security.outages import Outage
+from gridaccord.simulation.security.responders import Responders
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
-from topology.pickup import Responders
 
 _MOST_SHARE_OF_ROOM = 1e-3
 """Only cuts up to this share of all units' room are judged. A larger cut would widen the bounds of all others."""
@@ -57,13 +57,12 @@ class SmallCuts:
         injection_w: FloatArray,
         infeeds: Infeeds,
         units: Responders,
-        power_w: FloatArray,
         rise_w: FloatArray,
         fall_w: FloatArray,
     ) -> BoolArray:
         """Return True for outages that surely overload no line, and whose power the `units` pick up.
 
-        `power_w` is by unit. Each line's flow may change by `rise_w` upwards, and by the negative `fall_w` downwards.
+        Each line's flow may change by `rise_w` upwards, and by the negative `fall_w` downwards.
         """
         is_harmless = np.zeros(self._count, dtype=np.bool_)
         if not self._heads.size or (rise_w < 0).any() or (fall_w > 0).any():
@@ -77,13 +76,19 @@ class SmallCuts:
         numbers, heads, cut_w = self._cuts(injection_w, infeeds)
         for sign, for_pickup_w, for_cut_w in ((1, up_w, down_w), (-1, down_w, up_w)):
             lost_w = sign * cut_w
-            room_w = units.room_w(sign, power_w) * units.is_running(power_w)
-            # Units that are cut off pick up nothing. The others give no more than if all replaced that room too.
-            needed_w = lost_w + tree.sums_below(self._at_buses(units, room_w), heads)
-            is_small = (lost_w >= 0) & (needed_w <= _MOST_SHARE_OF_ROOM * room_w.sum())
-            most_w = sign * needed_w[is_small].max(initial=0)
-            picked_up_w = units.picked_up_w(most_w, power_w, np.ones(len(power_w), dtype=np.bool_))
-            if (tree.sums_below(self._at_buses(units, sign * picked_up_w), lower) <= for_pickup_w).all():
+            room_w = units.room_w(sign)
+            shares = units.shares(sign)
+            if not shares.any():
+                continue
+            # Each unit adds level * share. No level may take a unit beyond its range.
+            fitting_level = (room_w[shares > 0] / shares[shares > 0]).min()
+            most_level = min(fitting_level, _MOST_SHARE_OF_ROOM * room_w.sum() / shares.sum())
+            # At worst, the outage takes all shares below its head with it.
+            at_buses = self._at_buses(units, shares)
+            remaining = shares.sum() - tree.sums_below(at_buses, heads)
+            level = np.divide(lost_w, remaining, out=np.full(len(heads), np.inf), where=remaining > 0)
+            is_small = (lost_w >= 0) & (level <= most_level)
+            if (level[is_small].max(initial=0) * tree.sums_below(at_buses, lower) <= for_pickup_w).all():
                 above_w = tree.least_above(lower, for_cut_w)[heads]
                 is_harmless[numbers] |= is_small & (lost_w <= np.minimum(above_w, in_loops_w))
         return is_harmless
@@ -96,5 +101,5 @@ class SmallCuts:
         heads = np.append(self._heads, lost[:, 1].astype(np.int64))
         return numbers, heads, np.append(self._tree.sums_below(injection_w, self._heads), lost[:, 2])
 
-    def _at_buses(self, units: Responders, power_w: FloatArray) -> FloatArray:
-        return np.bincount(units.bus, power_w, self._network.bus_count).astype(np.float64)
+    def _at_buses(self, units: Responders, values: FloatArray) -> FloatArray:
+        return np.bincount(units.bus, values, self._network.bus_count).astype(np.float64)

@@ -26,6 +26,7 @@ from gridaccord.simulation.security.verdict import SecurityLog, Violation, ac_fa
 from gridaccord.studies.clearing.coupled import IntervalResult
 from topology.dc import PowerTransferFactors, build_dc_network, splitting_outages
 from topology.grid import LINK_LOSSES, Case, Grid, load_name, outage_list
+from topology.lost_infeed import with_splitting_outages
 from topology.shifters import without_shifters
 from topology.terminals import with_terminals
 from topology.units import W_PER_MW, watts
@@ -109,7 +110,7 @@ def check_saved_point(case: Case, say: Say = quiet, *, ac: bool = False) -> Save
 
 def _saved_dispatch(grid: Grid) -> tuple[dict[str, Identity], FinalDispatch]:
     """Return the units and loads, and their saved dispatch. Each unit could go up to its maximum."""
-    network = build_dc_network(grid)
+    network = with_splitting_outages(grid, build_dc_network(grid))
     units = [unit for unit in grid.resources if unit.in_service]
     demand_w = interval_demand_w(grid, MarketInterval())
     identities = {grid.resource_names[unit.id]: Identity(Role.PRODUCER, unit.id, unit.kind) for unit in units}

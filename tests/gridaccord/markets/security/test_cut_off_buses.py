@@ -3,13 +3,12 @@
 import pytest
 import yaml
 
-from gridaccord import StrictError
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord.scenario.scenario import read_scenario
 from tests.gridaccord.support import gridaccord
-from tests.support.diagnostics import codes_of, raised
+from tests.support.diagnostics import codes_of
 
 CODE = "outage-cuts-off-bus"
 
@@ -17,7 +16,7 @@ CODE = "outage-cuts-off-bus"
 def write_grid(folder, loaded, stated_mw=0):
     """A tower carries both lines to the spur. Only a series gives the demand of the `loaded` bus."""
     tables = {
-        "buses": f"id,area,demand_mw\nplant,west,0\ntown,east,10\nspur,east,{stated_mw}",
+        "buses": f"id,area,demand_mw\nplant,west,0\ntown,east,30\nspur,east,{stated_mw}",
         "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
         "main,plant,town,0,0.1,90\none,town,spur,0,0.1,90\ntwo,town,spur,0,0.1,90",
         "units": "id,bus,min_mw,max_mw\ngas,plant,0,90",
@@ -32,16 +31,15 @@ def write_grid(folder, loaded, stated_mw=0):
 
 def about_run(folder, **more):
     keys = {"name": "spur", "case": "grid", "security": ["tower"], "organizations": 1, "devices": {"meters": 4}}
+    keys["commitment"] = True
     (folder / "spur.yaml").write_text(yaml.safe_dump(keys | more))
     prepare(read_scenario(folder / "spur.yaml"), RunFolder(folder / "run"), resume=False)
     return stored_diagnostics(folder / "run", Origin.INPUT)
 
 
-def test_a_run_refuses_the_outage_that_a_study_secures(tmp_path):
+def test_a_run_and_a_study_secure_the_outage_that_cuts_off_the_demand_of_a_series(tmp_path):
     write_grid(tmp_path, "spur")
-    with pytest.raises(StrictError, match=CODE):
-        about_run(tmp_path)
-    assert raised("outage-cuts-off-bus", about_run(tmp_path, accept=[CODE])).subjects == ("tower",)
+    assert {CODE, "named-outage-splits-grid"}.isdisjoint(codes_of(about_run(tmp_path)))
     assert CODE not in codes_of(
         gridaccord("clear", tmp_path / "grid", "--security", "tower", "--json").json["diagnostics"]
     )
@@ -58,8 +56,7 @@ def test_households_count_as_demand_too(tmp_path, bus):
 @pytest.mark.parametrize(("loaded", "stated_mw"), [("town", 0), ("spur", 20)])
 def test_an_empty_bus_and_a_stated_demand_have_no_such_warning(tmp_path, loaded, stated_mw):
     write_grid(tmp_path, loaded, stated_mw)
-    codes = codes_of(about_run(tmp_path))
-    assert (CODE in codes, "named-outage-splits-grid" in codes) == (False, stated_mw > 0)
+    assert {CODE, "named-outage-splits-grid"}.isdisjoint(codes_of(about_run(tmp_path)))
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ def streets(seed):
         bus = f"house{number}"
         ends = random.permutation([bus, random.choice(buses[-6:])]).tolist()
         lines[f"to-{bus}"] = (*ends, 0.1, random.choice([0.03, 0.06, 1]))
-        units[f"roof{number}"] = (bus, "solar", 0, 0.1, 0, random.choice([0, 0, 35, 80]))
+        units[f"roof{number}"] = (bus, random.choice(["solar", "biogas"]), 0, 0.1, 0, random.choice([0, 0, 35, 80]))
         series[f"demand:{bus}"] = random.choice([0, 0.02, 0.08], 3)
         buses.append(bus)
     market = market_of(dict.fromkeys(buses, "north"), units, series, lines)
