@@ -403,19 +403,33 @@ EXPORT_WITHOUT_RESERVES = Code(
 OUTAGE_SPLITS_GRID = Code(
     "outage-splits-grid",
     Kind.EVENT,
-    "`n-1` leaves out the outages that would split the grid",
-    "to study one, take its branch out of service",
+    "the market leaves out an outage that would split the grid, with supply on either side",
+    "add `units` to `security`, or name the outage there",
+)
+OUTAGE_CUTS_OFF_DEMAND = Code(
+    "outage-cuts-off-demand",
+    Kind.EVENT,
+    "an outage only cuts off the demand behind it, which no dispatch can prevent",
+    "only a second line keeps that demand supplied",
+    is_note=True,
+)
+OUTAGE_IN_FEEDER = Code(
+    "outage-in-feeder",
+    Kind.EVENT,
+    "the market keeps no room for the loss of supply in a bidding feeder, but the security check covers it",
+    "if the check finds harm, take that feeder out of `bid_in_parent`",
+    is_note=True,
 )
 N_1_ONLY_BRANCHES = Code(
     "n-1-only-branches",
     Kind.EVENT,
     "`n-1` secures only branches, and no units or links",
-    "in `clear` and studies, add `units` and `links` to `security`",
+    "add `units` and `links` to `security`",
 )
 NAMED_OUTAGE_SPLITS_GRID = Code(
     "named-outage-splits-grid",
     Kind.INEXACT_RESULT,
-    "a named outage would split the grid, and the market has no pick-up of lost power, as on chains",
+    "a named outage would split the grid, and the market has no pick-up of lost power for it",
     "study this outage with `clear`, and give some unit a `pickup_share` above 0",
     _SECURE,
 )
@@ -436,7 +450,7 @@ OUTAGE_CUTS_OFF_BUS = Code(
 INJECTION_OUTAGE_NOT_SECURED = Code(
     "injection-outage-not-secured",
     Kind.INEXACT_RESULT,
-    "a market on chains does not secure outages of units or links",
+    "a market leaves out a selected outage of a unit or a link, as runs before 0.11.0 did",
     "study these outages with `clear`",
     _SECURE,
 )

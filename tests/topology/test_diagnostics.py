@@ -48,14 +48,14 @@ def read(tmp_path):
     return read
 
 
-def of_market(case, security="", losses=False, voltage=False, from_kv=None, on_chains=False):
+def of_market(case, security="", losses=False, voltage=False, from_kv=None, has_terminals=True, **places):
     case = case.operated_with(outage_list(security) if security else (), losses, voltage, Monitoring(from_kv=from_kv))
-    grid = case.grid if on_chains else with_terminals(case.grid)
+    grid = with_terminals(case.grid, in_feeders=places.get("in_feeders", ())) if has_terminals else case.grid
     network = market_network(grid)
     return [
         *case.diagnostics,
         *convention_warnings(grid),
-        *outage_warnings(grid, network),
+        *outage_warnings(grid, network, **places),
         *feeder_warnings(grid, network),
         *loss_warnings(grid, case.reactive, network),
         *voltage_warnings(case),
@@ -113,7 +113,21 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
                 "branches": f"{LINES},shift_deg\nab,a,b,0,0.1,100,5\nba,b,a,0,0.1,100,0",
             },
         ),
-        ("outage-splits-grid", "ab", {"security": "n-1"}, {}),
+        ("outage-splits-grid", "ab", {"security": "n-1"}, TWO_UNITS),
+        ("outage-splits-grid", "ab", {"security": "n-1", "store_buses": ["b"]}, {}),
+        ("outage-cuts-off-demand", "ab", {"security": "n-1"}, {}),
+        (
+            "outage-cuts-off-demand",
+            "one",
+            {"security": "n-1"},
+            {"branches": f"{LINES},outage_group\nab,a,b,0,0.1,100,one\nba,b,a,0,0.1,100,one"},
+        ),
+        (
+            "outage-in-feeder",
+            "unit-diesel ab",
+            {"security": "n-1,units", "in_feeders": ["b"]},
+            TWO_UNITS | {"buses": "id,demand_mw\na,90\nb,50"},
+        ),
         ("n-1-only-branches", "gas", {"security": "n-1"}, {}),
         ("no-emergency-rating", "ab", {"security": "n-1"}, {}),
         (
@@ -123,11 +137,11 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
             {"branches": f"{LINES},rating_c_mw\nab,a,b,0,0.1,100,1"},
         ),
         ("monitored-without-base-kv", "ab", {"security": "n-1", "from_kv": 100}, {}),
-        ("named-outage-splits-grid", "ab", {"security": "ab", "on_chains": True}, {}),
+        ("named-outage-splits-grid", "ab", {"security": "ab", "has_terminals": False}, {}),
         (
             "named-outage-splits-grid",
             "tower",
-            {"security": "n-1", "on_chains": True},
+            {"security": "n-1", "has_terminals": False},
             {
                 "branches": f"{FILES['branches']}\nba,b,a,0,0.1,100",
                 "contingencies": "id,kind,element\ntower,branch,ab\ntower,branch,ba",
@@ -136,7 +150,7 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
         (
             "injection-outage-not-secured",
             "trip",
-            {"security": "n-1", "on_chains": True},
+            {"security": "n-1", "has_terminals": False},
             {"contingencies": "id,kind,element\ntrip,unit,gas"},
         ),
         ("losses-without-resistance", "ab", {"losses": True}, {"branches": f"{LINES}\nab,a,b,0,0.1,100"}),
@@ -185,6 +199,22 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
 )
 def test_a_market_names_what_it_leaves_out(read, code, subjects, options, files):
     assert raised(code, of_market(read(files), **options)).subjects == tuple(subjects.split())
+
+
+def test_a_market_that_secures_all_that_it_can_has_only_notes_on_outages(read):
+    """The line ac cuts off a plant, ab only demand, and ad a unit that bids in a feeder."""
+    lines = "\n".join(f"a{bus},a,{bus},0,0.1,100,100" for bus in "bcd")
+    files = {
+        "buses": "id,demand_mw\na,90\nb,50\nc,0\nd,0",
+        "branches": f"{LINES},rating_c_mw\n{lines}",
+        "units": f"{FILES['units']}\ncoal,c,0,90\nbiogas,d,0,1",
+        "cost_polynomials": f"{FILES['cost_polynomials']}\ncoal,0,30\nbiogas,0,20",
+    }
+    diagnostics = of_market(read(files), "n-1,units,links", in_feeders=["d"])
+    assert [(note.code, note.subjects, note.is_note) for note in diagnostics] == [
+        ("outage-cuts-off-demand", ("ab",), True),
+        ("outage-in-feeder", ("unit-biogas", "ad"), True),
+    ]
 
 
 @pytest.mark.parametrize("path", [JANUARY, ROOT / "examples/five_buses/grid"])

@@ -97,6 +97,61 @@ def test_power_that_no_running_unit_can_replace_is_not_secure(tmp_path):
     assert raised("missing-pickup", result.diagnostics).subjects == ("unit-hydro",)
 
 
+TWO_RESPONDERS = {
+    "buses": "id,demand_mw\nnorth,0\nsouth,600\nplant,0",
+    "branches": f"{LINES}east,north,south,0,0.1,900,900\nwest,north,south,0,0.1,900,900\n"
+    "spur,plant,south,0,0.02,500,500",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\nblock,0,5\ngas,0,60",
+}
+"""The block makes 200 MW, gas its minimum of 50, and hydro the other 350."""
+UNITS = (
+    "id,bus,min_mw,max_mw,kind,pickup_share\n"
+    "hydro,north,0,1000,{},{}\nblock,plant,0,200,coal,{}\ngas,south,50,110,gas,{}"
+)
+
+
+def missing_after_block_mw(folder, kind, *shares):
+    case = written(folder, **TWO_RESPONDERS, units=UNITS.format(kind, *shares))
+    return excess_mw(study(case, minimums="kept").simulate(), secured=False).get(("unit-block", ""), 0)
+
+
+def test_nobody_takes_over_the_part_that_exceeds_the_range_of_a_responder(tmp_path):
+    """Gas has half of the remaining shares, and room for 60 of its 100 MW. Hydro has room for all."""
+    assert missing_after_block_mw(tmp_path, "gas", 1, 5, 1) == 40
+
+
+@pytest.mark.parametrize(("kind", "missing_mw"), [("gas", 0), ("wind", 200 - 60)])
+def test_without_shares_running_units_respond_by_their_room_unless_they_follow_the_weather(tmp_path, kind, missing_mw):
+    assert missing_after_block_mw(tmp_path, kind, "", "", "") == missing_mw
+
+
+@pytest.mark.parametrize("north_mw", [0, 900])
+def test_an_outage_that_only_cuts_off_demand_is_a_note_and_leaves_the_verdict_secure(tmp_path, north_mw):
+    """It does not matter which side has more demand."""
+    tables = {
+        "buses": f"id,demand_mw\nnorth,{north_mw}\nsouth,100",
+        "branches": f"{LINES}spur,north,south,0,0.1,200,220",
+        "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,1100,1\ngas,north,10,1100,1",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
+    }
+    result = study(written(tmp_path, **tables), ["n-1"], minimums="kept").simulate()
+    assert (result.security.verdict, result.security.summary["cutting_off_demand"]) == ("secure", 1)
+    assert raised("outage-cuts-off-demand", result.diagnostics).is_note
+
+
+def test_a_responder_without_room_downwards_fails_a_secured_outage(tmp_path):
+    """Without the cable, hydro would have to fall from 150 MW to 0, and its minimum is 100 MW."""
+    tables = {
+        "buses": "id,demand_mw\nnorth,0\nsouth,150",
+        "branches": LINES.strip(),
+        "links": "id,from_bus,to_bus,min_mw,max_mw\ncable,north,south,150,150",
+        "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,100,300,1\ngas,south,0,200,1",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
+    }
+    result = study(written(tmp_path, **tables), ["links"], minimums="kept").simulate()
+    assert excess_mw(result, secured=True) == {("link-cable", ""): 100}
+
+
 def test_a_joint_outage_cuts_off_a_plant_and_opens_a_loop(tmp_path):
     case = written(tmp_path, contingencies="id,kind,element\ntower,branch,spur\ntower,branch,west")
     assert excess_mw(study(case, "east").simulate(), secured=False)["tower", "east"] == 600 - 220
