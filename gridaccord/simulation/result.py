@@ -37,6 +37,7 @@ from gridaccord_base.errors import ConfigurationError, GridAccordError
 from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.grid import INSIDE, Case, Grid
+from topology.pickup import shown_shares
 from topology.series import DISCOUNT
 from topology.terminals import own_lmp_labels, shown_own_lmp, without_terminals
 from topology.units import W_PER_MW
@@ -199,6 +200,8 @@ class StudyResult:
     """The `verdict` on all outages, secured or not, and their `violations`. This needs the key `security`."""
     cost_errors: Mapping[str, Any] = field(repr=False, default_factory=dict)
     """How much less one optimum of all intervals can cost at most, by the source of the error, such as `horizon`."""
+    pickup_shares: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The share of each unit in the pick-up of lost power. The shares of an interval sum to 1, if any unit has one."""
     _input: Studied | None = field(repr=False, default=None, kw_only=True)
 
     @property
@@ -289,6 +292,7 @@ class Recorder:
         self.side_payments: list[FloatArray] = []
         self.taps: list[Mapping[str, float]] = []
         self.shifts_deg: list[Mapping[str, float]] = []
+        self.pickup_shares: list[Mapping[str, float]] = []
         self.reactive_var: list[Mapping[str, int]] = []
         self.causes = _Causes()
         self.ac_check = SimulatedAcCheck.of(setting, say) if ac else None
@@ -319,6 +323,7 @@ class Recorder:
         stated = outcome.cleared.voltages
         self.taps.append(stated.tap_positions if stated else {})
         self.shifts_deg.append(outcome.cleared.shift_deg)
+        self.pickup_shares.append(shown_shares(network.shares, network.terminals) if network else {})
         self.reactive_var.append(stated.reactive_var if stated else {})
         simulation, demand_w = self._simulation, None
         if network and simulation.setting.scenario.price_reference == "load":
@@ -443,6 +448,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
         lmp=frame(found["lmp"][:, is_shown], buses, "bus"),
         own_lmp=frame(own_lmp, own_lmp_labels(network), "element").dropna(axis="columns", how="all"),
+        pickup_shares=pd.DataFrame(history.pickup_shares, index).fillna(0.0).rename_axis(columns="unit"),
         dispatch=frame(found["power_mw"], resources),
         redispatch=frame(found["redispatch_mw"], resources),
         flows=frame(found["flow_mw"], lines, "line"),

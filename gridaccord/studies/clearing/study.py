@@ -36,6 +36,7 @@ from topology.ac import check
 from topology.case_files import BY_AREA
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case, Grid, Outages
+from topology.pickup import shown_shares
 from topology.units import W_PER_MW
 from topology.varying import varied_grid
 
@@ -144,7 +145,7 @@ class Study:
         self.rows: dict[str, Sequence[Sequence[Any]]] = {}
         """The rows of the `further_columns` in the interval that was coupled last, without its time."""
         self.controls: dict[str, dict[str, float]] = {}
-        """Its tables `taps`, `reactive_power` and `phase_shifts`, as far as the study has them, by id."""
+        """Its tables `taps`, `reactive_power`, `phase_shifts` and `pickup_shares`, if the study has them, by id."""
 
     @property
     def further_columns(self) -> dict[str, str]:
@@ -158,6 +159,8 @@ class Study:
             columns |= {"taps": "time branch position", "reactive_power": "time unit reactive_mvar"}
         if self.case.grid.shifters:
             columns["phase_shifts"] = "time branch shift_deg"
+        if self.case.grid.terminals:
+            columns["pickup_shares"] = "time unit share"
         if self.case.grid.terminals or self.case.grid.load_sites:
             columns["own_lmp"] = "time element lmp"
         return columns
@@ -217,6 +220,9 @@ class Study:
             self.controls = {"taps": stated.tap_positions, "reactive_power": reactive_mvar}
         if self.case.grid.shifters:
             self.controls["phase_shifts"] = outcome.cleared.shift_deg
+        if self.case.grid.terminals:
+            network = outcome.cleared.solved_network
+            self.controls["pickup_shares"] = shown_shares(network.shares, network.terminals)
         by_id = {**self.controls, "own_lmp": result.own_lmp}
         self.rows = {table: [*values.items()] for table, values in by_id.items()}
         self.rows |= {"stores": [*self._store_rows(outcome)], **self._check(timed, outcome)}

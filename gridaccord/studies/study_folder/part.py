@@ -20,7 +20,7 @@ from topology.codes import AC_ASSUMPTION
 
 _FRAMES = [field.name for field in fields(StudyResult) if field.type == "pd.DataFrame" and field.name != "seams"]
 _AC_FRAMES = ("intervals", "buses", "branches", "outages")
-_ZERO_IF_ABSENT = ("shadow_prices", "overloads", "mix")
+_ZERO_IF_ABSENT = ("shadow_prices", "overloads", "mix", "pickup_shares")
 
 
 class Seam(NamedTuple):

@@ -17,10 +17,11 @@ _FRAMES_BY_UNIT = {
     ENERGY: "dispatch redispatch flows stored spilled overloads emissions positions reserves downward_reserves"
     " forecasts actuals mix",
     "h": "intervals quick_starts",
+    "share": "pickup_shares",
 }
 _UNITS = {name: unit for unit, names in _FRAMES_BY_UNIT.items() for name in names.split()}
 SECOND_CIRCUIT = "-second"
-_TOLERANCES = {MONEY: 0.05, PRICE: 0.001, ENERGY: 0.001}
+_TOLERANCES = {MONEY: 0.05, PRICE: 0.001, ENERGY: 0.001, "share": 1e-6}
 
 
 def unit_of(figure):
