@@ -6,9 +6,10 @@ board     the hub's module: rounds in which regions exchange their messages
 registering  accepts the models of units and stores
 joint_plans  divides a plan that has resources of feeders into one for each chain
 feeder_positions  turns a feeder's part of a sold plan into the positions of its resources
+reserve   keeps awarded reserve free, and notes the available power of its holders
+shares    tells the validators which units pick up lost power
 planning  accepts the region's plan, releases and instructions
 feeder_days  takes a feeder's units into its parent's plan, and the plan back
-reserve   keeps awarded reserve free, and notes the available power of its holders
 reserve_charges  who pays for each reserve, also for studies
 settling  pays positions and reserves
 feeder_reserve  takes the sums for reserve of the feeders with positions of their own

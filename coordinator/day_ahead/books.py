@@ -67,6 +67,7 @@ FITTED_EVENT, RELEASED_EVENT, PAID_EVENT = "fitted_offer", "released", "side_pay
 MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/", b"fitted"
 BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
 OTHER_WITHDRAWN_KEY = b"other/"
+SHARES_EVENT = "planned_shares"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 INSTRUCT = "day_ahead_instructions"
 INSTRUCTIONS_KEY = b"orders/"
@@ -180,9 +181,10 @@ class DayPlan(Record):
     A plan that is `priced` has the region's result of the day-ahead market. If the plan `expects_trade` with absent
     regions, nobody has agreed to the other side of its positions. They then guide the offers, but are not paid.
     Without `sharing`, the region bears its uplift alone. A joint plan also has resources of these `feeders`.
+    `shares` has each unit that may pick up lost power, with its share in each interval.
     """
 
-    ADDED = 5
+    ADDED = 6
     day: Interval
     assets: Assets
     plan: Plan
@@ -192,6 +194,7 @@ class DayPlan(Record):
     sharing: Sharing | None = None
     plan_prices: PlanPrices | None = None
     feeders: tuple[str, ...] = ()
+    shares: tuple[tuple[str, tuple[Int64, ...]], ...] = ()
 
     @property
     def models(self) -> Models:
@@ -225,6 +228,7 @@ class DayPlan(Record):
             assets=during(self.assets, range(passed)),
             plan=first_part(self.assets, self.plan, passed),
             reserve_w=self.reserve_w[:passed],
+            shares=tuple((name, shares[:passed]) for name, shares in self.shares),
             plan_prices=prices and replace(prices, micro_per_mwh=tuple(own[:passed] for own in prices.micro_per_mwh)),
         )
 

@@ -51,7 +51,7 @@ def _without_feeder(joint: DayPlan, feeder: str) -> tuple[DayPlan, DayPlan]:
         return name.removeprefix(prefix) if name.startswith(prefix) else None
 
     own = _selected(joint, lambda name: name if name_below(name) is None else None)
-    below = _selected(joint, name_below)
+    below = _selected(replace(joint, shares=()), name_below)
     # The region goes on stating all the reserve that it requires.
     below = replace(below, reserve_w=(0,) * joint.assets.count, sharing=joint.sharing and _alone(joint.sharing, feeder))
     if own.priced is None or below.priced is None:

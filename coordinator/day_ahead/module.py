@@ -12,6 +12,7 @@ Events
 plan_of_parent     in a feeder: a piece of the `DayPlan` that it has made of its parent's
 plan_rules         `PlanRules`
 fitted_offer       `Offers` that replace those that did not follow the plan
+planned_shares     `PlannedShares` of an interval, as its gate closes
 released           `Released`
 settled_positions  `Settled`
 feeder_reserve     `StatedReserve`, as the region counts it

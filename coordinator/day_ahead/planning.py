@@ -43,6 +43,7 @@ from coordinator.day_ahead.books import (
 from coordinator.day_ahead.joint_plans import divided
 from coordinator.day_ahead.registering import check_connection, check_costs, check_day, check_registered, check_sold
 from coordinator.day_ahead.results import check_fields
+from coordinator.day_ahead.shares import check_shares
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.enclosures import enclose
 from coordinator.interval.chain.region.feeder_books import (
@@ -75,6 +76,8 @@ def on_plan(context: Context, content: bytes) -> None:
         raise DecodeError("a plan has no `plan_prices` before protocol version 10")
     if given.feeders and not Rule.JOINT_PLANS.applies(context.view):
         raise DecodeError("no plan is joint before protocol version 10")
+    if given.shares and not Rule.PICKUP.applies(context.view):
+        raise DecodeError("a plan has no `shares` before protocol version 10")
     if given.priced:
         check_fields(context.view, given.priced.terms)
     if _names_feeders(given) and not Rule.GROSS_DEMAND.applies(context.view):
@@ -185,6 +188,7 @@ def _check_content(region: RegionIntervals, given: DayPlan, heads: Mapping[str, 
         raise Rejected("bad_plan", "give the flows and losses of the positions for each interval")
     if given.sharing and sum(len(name.encode()) + 2 for name in given.sharing.regions) > _REGIONS_BYTES_MAX:
         raise Rejected("bad_plan", "it shares its charges with too many regions; name those that have planned it")
+    check_shares(region, given)
     if given.plan_prices:
         counts = [*map(len, given.plan_prices.micro_per_mwh)]
         if given.priced or len(counts) != len(given.names) or {*counts} - {0, assets.count}:

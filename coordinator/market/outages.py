@@ -184,12 +184,16 @@ class OutageLimits(Limits):
         unit = next(terminal.element for terminal in network.terminals if terminal.id == branch)
         return ROOM, f"room of unit {unit} after the outage of {self.outage_name(row, network)}"
 
-    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
-        """Return the rows that bind or are exceeded, as they are without their weights."""
-        plain = replace(self, weight=np.full_like(self.weight, _WHOLE))
+    def without_weights(self) -> OutageLimits:
+        """Return the rows as results show them: with the true flows, and the price and excess of each W."""
         shadow_price = multiply(self.weight, self.shadow_price).rounded()
         violation_w = to_whole(self.violation_w * (_WHOLE / self.weight.clip(1)))
-        outcome = plain.values(flow_w), plain.bounds_w(network), shadow_price, violation_w
+        whole = np.full_like(self.weight, _WHOLE)
+        return replace(self, shadow_price=shadow_price, violation_w=violation_w, weight=whole)
+
+    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
+        plain = self.without_weights()
+        outcome = plain.values(flow_w), plain.bounds_w(network), plain.shadow_price, plain.violation_w
         return limit_results(lambda row: self.name(row, network), *outcome)
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:

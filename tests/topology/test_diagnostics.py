@@ -50,7 +50,7 @@ def read(tmp_path):
 
 def of_market(case, security="", losses=False, voltage=False, from_kv=None, has_terminals=True, **places):
     case = case.operated_with(outage_list(security) if security else (), losses, voltage, Monitoring(from_kv=from_kv))
-    grid = with_terminals(case.grid, in_feeders=places.get("in_feeders", ())) if has_terminals else case.grid
+    grid = with_terminals(case.grid, foreign=places.get("in_feeders", ())) if has_terminals else case.grid
     network = market_network(grid)
     return [
         *case.diagnostics,

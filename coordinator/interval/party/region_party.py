@@ -38,6 +38,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     Transfer,
 )
+from coordinator.interval.statements.responders import PlannedShare, responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
@@ -114,6 +115,7 @@ class RegionParty:
         reveals_first: bool = False,
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
+        planned_shares: Sequence[PlannedShare] = (),
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -135,6 +137,7 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
+                agent.use_responders(responders_of(known.grid.network.terminals, offers, planned_shares))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:

@@ -12,6 +12,7 @@ sites      the carriers at the buses and converters of a region
 voltages   the voltages that a schedule causes in a region's feeders
 suspension  the terms on which a region goes on while it is not coupled
 schedules  statements of a region on its own chain: offers, schedules and metered energy
+responders  the units of a region that pick up lost power
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 groups     statements in a tree of groups

@@ -36,7 +36,7 @@ from topology.case_files import case_files
 from topology.codes import NAMEPLATE_RATING_IGNORED
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.grid import Case
-from topology.plausibility import cut_off_warnings, guessed_limit_warnings, unsecured_warnings, voltage_warnings
+from topology.plausibility import cut_off_warnings, guessed_limit_warnings, voltage_warnings
 from topology.shifters import fixed_shifter_warnings
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
@@ -198,7 +198,6 @@ def _grid_diagnostics(case: Case, intervals: IntervalSettings, base: Path) -> li
     return [
         *case.diagnostics,
         *voltage_warnings(case),
-        *unsecured_warnings(case.grid),
         *cut_off_warnings(case, (one.bus for one in intervals.resources)),
         *guessed_limit_warnings(case),
         *fixed_shifter_warnings(case.grid, None),

@@ -23,6 +23,7 @@ from coordinator.interval.party.changed_public import changed_public, is_same_mo
 from coordinator.interval.party.dispatch import offered
 from coordinator.interval.party.suspended_market import bus_prices, suspended_dispatch
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
+from coordinator.interval.statements.responders import responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import Interval
@@ -51,6 +52,7 @@ from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Settings
 from topology.grid import offering_site
 from topology.kron import KronReduction
+from topology.pickup import NO_SHARES, Responder, Shares
 from topology.regions import RegionGrid
 from topology.units import W_PER_MW
 
@@ -96,6 +98,8 @@ class IntervalOutcome:
     voltage_price: FloatArray | None = None
     """The part of each price that the limits of voltages cause."""
     link_w: IntArray | None = None
+    shares: Shares = NO_SHARES
+    """The units of the coupled regions that pick up lost power."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,7 +301,17 @@ class GridStudy:
             loss_price=loss_price,
             sum_price=sum_price,
             voltage_price=voltage_price,
+            shares=NO_SHARES if public is None else self._shares(ended, regions, public.room_weight),
         )
+
+    def _shares(self, ended: EndedInterval, regions: Sequence[RegionHistory], room_weight: int) -> Shares:
+        """Return the responders that follow from the regions' chains. The checks compare them with the coupling."""
+        responders: list[Responder] = []
+        for number, (own, region) in enumerate(zip(self.grid.regions, regions, strict=True)):
+            if own.network.terminals and number not in ended.excluded:
+                planned = region.planned_shares.get(ended.interval, ())
+                responders += responders_of(own.network.terminals, region.offers.get(ended.interval, {}), planned)
+        return Shares(tuple(responders), room_weight)
 
     def _stated_losses(
         self, schedules: Sequence[ScheduleSet], ties_out: tuple[str, ...]
@@ -530,7 +544,7 @@ class ChangedStudy:
 
 
 def connected(region: RegionHistory, network: DcNetwork, interval: Interval) -> RegionHistory:
-    """Return a history with each load at its site. A resource without a bus offers nothing at the first one."""
+    """Return a history with each resource at its site. One without a bus offers nothing at the first bus."""
     sites = {*network.site_ids}
     placed = ((name, one, offering_site(name, one.bus, sites)) for name, one in region.resources.items())
     if loads := {name: replace(one, bus=site) for name, one, site in placed if site != one.bus}:

@@ -12,7 +12,7 @@ from math import ceil
 from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.day_ahead.books import FITTED_EVENT, SETTLED_EVENT, Settled, SettledLine, SidePayment
+from coordinator.day_ahead.books import FITTED_EVENT, SETTLED_EVENT, SHARES_EVENT, Settled, SettledLine, SidePayment
 from coordinator.day_ahead.history import DayAheadHistory
 from coordinator.day_ahead.settling import reserve_charges
 from coordinator.day_ahead.uplift import with_transfers
@@ -40,6 +40,7 @@ from coordinator.interval.chain.region_records import NewRules, Parameters, Reso
 from coordinator.interval.party.changed_grid import with_dc_losses
 from coordinator.interval.statements.letters import Letter
 from coordinator.interval.statements.pools import Pool
+from coordinator.interval.statements.responders import PlannedShare, PlannedShares
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled, TieMeters
 from coordinator.interval.statements.sheets import Borders
@@ -161,6 +162,7 @@ class RegionHistory:
     """The intervals with a sealed offer that was never opened."""
     exchanged_micro: dict[Interval, int] = field(default_factory=dict)
     """The amounts that the region has accepted for metered exchange, in intervals without a sheet."""
+    planned_shares: dict[Interval, tuple[PlannedShare, ...]] = field(default_factory=dict)
     first_borders: Borders | None = None
     """The first borders in a schedule. They also hold for earlier intervals on sheets, whose schedules had none."""
     tie_readings: dict[Interval, tuple[Metered, ...]] = field(default_factory=dict)
@@ -428,6 +430,9 @@ class RegionHistory:
                 self._add_escrow_event(decode_escrow_event(event.payload))
             elif event.kind == FITTED_EVENT:
                 self._add_offers(Offers.decode(event.payload))
+            elif event.kind == SHARES_EVENT:
+                shares = PlannedShares.decode(event.payload)
+                self.planned_shares[shares.interval] = shares.units
             elif event.kind == REMITTED_EVENT:
                 self.recovered_micro += Remitted.decode(event.payload).amount
             elif event.kind == LOSS_REFUND_EVENT:

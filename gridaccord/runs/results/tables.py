@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from itertools import islice
@@ -1143,9 +1143,10 @@ def _shown(values: Iterable[Any], column: Column) -> list[Any]:
     return [value and real_bus(value) for value in values] if column.name in ("bus", "site") else list(values)
 
 
-def is_of_load_site(table: str, row: Row) -> bool:
-    """Return whether a row is about the bus or the branch of a load site, which tables leave out."""
-    return table in _PLACE_OF_ELEMENT and str(row[_PLACE_OF_ELEMENT[table]]).endswith(LOAD_SITE)
+def is_of_added_site(table: str, row: Row, terminals: Container[str]) -> bool:
+    """Return whether a row is about the bus or the branch of a load site or a terminal, which tables leave out."""
+    element = str(row[_PLACE_OF_ELEMENT[table]]) if table in _PLACE_OF_ELEMENT else ""
+    return element.endswith(LOAD_SITE) or element in terminals
 
 
 def _data(table: Table, rows: Sequence[Row]) -> pa.Table:

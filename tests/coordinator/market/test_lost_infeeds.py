@@ -22,10 +22,10 @@ from tests.coordinator.market.test_never_refused import CheckedHub
 from tests.support.coupling import MW, couple
 from tests.support.random_grids import Market
 from topology.ac.feeders import market_network
-from topology.grid import Branch, Bus, ControllableLink, Grid, NamedOutage, Ratings, Resource
+from topology.grid import Branch, Bus, ControllableLink, Grid, NamedOutage, Ratings, Resource, terminal_site
 from topology.pickup import running_responders, whole_shares
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
-from topology.terminals import unit_terminal, with_terminals
+from topology.terminals import with_terminals
 
 RULES = MarketRules()
 LOST_LOAD, OVERLOAD = 10_000, 100_000
@@ -46,7 +46,7 @@ def market_on(grid, prices):
 def coupled(session, market, shares, number=0):
     """Couple an interval with these shares, and check the certificate of the whole grid."""
     ranges_w = {offer.bus: (0, offer.steps[0].width_w) for offer in market.offers}
-    by_terminal = {unit_terminal(unit): share for unit, share in whole_shares(shares).items()}
+    by_terminal = {terminal_site(f"unit-{unit}"): share for unit, share in whole_shares(shares).items()}
     session.use_responders(running_responders(by_terminal, ranges_w, {}))
     found = couple(session, market, number)
     found = replace(found, problem=replace(found.problem, network=session.network_of(found.outcome)))
@@ -212,7 +212,7 @@ def test_a_limit_keeps_its_flowgates_and_gets_the_factor_of_the_next_shares():
 def test_a_responder_with_ample_room_stays_private():
     market = city_with_failing_coal()
     gates = coupled(checked_session(market), market, SHARES).outcome.public.flowgates
-    assert {gate.branch for gate in gates} == {"line", "coal:terminal"}
+    assert {gate.branch for gate in gates} == {"line", "unit-coal:terminal"}
 
 
 def test_no_demand_is_shed_for_room_although_many_outages_lack_it():

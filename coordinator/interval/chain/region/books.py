@@ -10,6 +10,7 @@ scheduled                        the topic of the last schedule
 for_positions                    ForPositions of the last schedule, if its transfer has such a part
 last_losses                      ScheduledLosses of the last coupled schedule
 refunds                          Refunds of the last interval in which a holder could not deliver its reserve
+shares                           PlannedShares of the last interval whose plan has any
 shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
@@ -49,6 +50,7 @@ from coordinator.interval.conduct.scores import RegionScores
 from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.connection_limits import LimitOrder, LimitRules
 from coordinator.interval.statements.positions import ForPositions, Refunds
+from coordinator.interval.statements.responders import PlannedShare, PlannedShares
 from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
@@ -81,6 +83,7 @@ NEW_ENDS = "ties"
 FOR_POSITIONS_KEY = b"for_positions"
 LAST_LOSSES_KEY = b"last_losses"
 REFUNDS_KEY = b"refunds"
+SHARES_KEY = b"shares"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -314,6 +317,11 @@ class RegionIntervals:
         """Return the refunds for undeliverable reserve that the region gives in the coupling after a gate closure."""
         refunds = self.records.find(REFUNDS_KEY, Refunds)
         return refunds.amounts_micro if refunds is not None and refunds.interval == gate else ()
+
+    def planned_shares(self, gate: Interval) -> tuple[PlannedShare, ...]:
+        """Return what the plan says about the responders in the interval whose gate has closed."""
+        shares = self.records.find(SHARES_KEY, PlannedShares)
+        return shares.units if shares is not None and shares.interval == gate else ()
 
     @property
     def shed_w(self) -> int:

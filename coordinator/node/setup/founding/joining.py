@@ -68,6 +68,8 @@ def join_grids(grids: Sequence[PublicGrid]) -> tuple[Interconnection, tuple[byte
         tie_resistance=integers([tie.resistance or 0 for tie in ties]) if grids[0].has_losses else None,
         sums=sums,
         joint_outages=_joined_outages(grids),
+        link_outages=_agreed_link_outages(grids, messages),
+        link_terminals=tuple(dict.fromkeys(terminal for grid in grids for terminal in grid.link_terminals)),
     )
     return whole, tuple(_renumbered(message, grid, whole) for message, grid in zip(messages, grids, strict=True))
 
@@ -180,6 +182,23 @@ def _joined_outages(grids: Sequence[PublicGrid]) -> tuple[JointOutage, ...]:
         for outage in grid.joint_outages:
             failing.setdefault(outage.name, {}).update({tie: None for choice in outage.choices for tie in choice})
     return tuple(JointOutage(name, (tuple(ties),)) for name, ties in failing.items())
+
+
+def _agreed_link_outages(
+    grids: Sequence[PublicGrid], messages: Sequence[pb.BoundaryEquivalent]
+) -> tuple[JointOutage, ...]:
+    """Return the outages of links between regions. The region at each end must describe them in the same way."""
+    pairs = zip(grids, messages, strict=True)
+    grid_at = {bus: grid for grid, message in pairs for bus in message.boundary_bus}
+    for grid in grids:
+        for terminal in grid.link_terminals:
+            other = grid_at.get(terminal.bus)
+            outages = {outage for outage in grid.link_outages if terminal.id in outage.choices[0]}
+            if other is None or terminal not in other.link_terminals or not outages <= {*other.link_outages}:
+                problem = f"region {grid.region} secures its outage, but the region of bus {terminal.bus} does not"
+                remedy = "both need the same outage in `security`, and the same ids for its buses"
+                raise ConfigurationError(f"link {terminal.element}: {problem}; {remedy}")
+    return tuple(dict.fromkeys(outage for grid in grids for outage in grid.link_outages))
 
 
 def _link_numbers(links: Sequence[Link], whole: Interconnection) -> dict[int, int]:

@@ -32,7 +32,7 @@ from coordinator.node.setup.interval_genesis import (
     market_case,
     own_market,
     resources_of,
-    with_sites_of_loads,
+    with_added_sites,
 )
 from coordinator.node.setup.interval_settings import Connection, ExtraResource, IntervalSettings
 from coordinator.node.setup.members import Retention
@@ -46,10 +46,12 @@ from gridaccord_base.settings import File
 from gridaccord_base.text import suggestion
 from topology.ac.feeders import market_network
 from topology.case_files import BY_AREA, regions_file
+from topology.chain_outages import STATE_SHARES, check_stated_shares
 from topology.codes import UNUSED_RECORD
 from topology.composites import BACK
 from topology.dc import DcNetwork
 from topology.grid import Case, Grid
+from topology.plausibility import unsecured_warnings
 from topology.regions import cut_network, regions_by_area, regions_from_file
 
 _GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")
@@ -73,7 +75,7 @@ class RegionFile(RegionBooks):
     rename_links: dict[str, str] = Field(default_factory=dict)
     """The same for controllable links."""
     security: OutageList = "n-1"
-    """If the terms have `security: n-1`, a list of branch ids limits the region's outages to these."""
+    """If the terms have `security: n-1`, a list selects the region's own outages, such as `[n-1, units, links]`."""
     monitored: BranchList = ()
     """As in `intervals`. Both regions of a tie-line must monitor it, or neither."""
     allow_unread: bool = False
@@ -115,8 +117,12 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     case = market_case(settings, base, can_import=len(terms.regions) > 1)
     region_of_bus = _regions_of_buses(case.grid, own, base, [*terms.regions])
     network = _network(case.grid, settings, own, region_of_bus)
-    case, region_of_bus = with_sites_of_loads(case, network, settings, region_of_bus)
-    network = _network(case.grid, settings, own, region_of_bus) if case.grid.load_sites else network
+    others = {*terms.regions} - {own.region}
+    case, region_of_bus = with_added_sites(case, network, settings, region_of_bus, others, is_part=bool(others))
+    if case.grid.load_sites or case.grid.terminals:
+        _check_terminals(case.grid, own)
+        network = _network(case.grid, settings, own, region_of_bus)
+    check_stated_shares(network, STATE_SHARES)
     cut = cut_network(network, region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]
     if settings.connection_limits and grid.network.feeders:
@@ -128,7 +134,7 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
     problem = "[unit or load is|units or loads are] outside this region, so [it is|they are] left out"
     unused = [UNUSED_RECORD.counted(problem, foreign)] if foreign else []
-    warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
+    warnings = [*unused, *unsecured_warnings(case.grid), *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
     return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)
 
@@ -144,6 +150,17 @@ def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:
         if one.payer_region or one.payee_region:
             remedy = "propose it after the start, with `gridaccord contract propose`"
             raise ConfigurationError(f"contract {one.name}: an account in another region needs its consent; {remedy}")
+
+
+def _check_terminals(grid: Grid, own: RegionFile) -> None:
+    for unit in grid.resources if grid.terminals else ():
+        if (unit.pickup_share or 0) > 1:
+            problem = "no region knows the others' shares, so each pickup_share must be a part of 1"
+            raise ConfigurationError(f"unit {unit.id}: {problem}; agree on the parts, and write such as 0.05")
+    for terminal in grid.terminals:
+        if terminal.kind == "link" and terminal.element in own.rename_links:
+            problem = f"the outage of link {terminal.element} is secured, so the link cannot be renamed"
+            raise ConfigurationError(f"rename_links: {problem}; give it the agreed id in the grid's file")
 
 
 def _regions_of_buses(grid: Grid, own: RegionFile, base: Path, regions: Sequence[str]) -> tuple[str, ...]:

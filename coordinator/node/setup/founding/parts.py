@@ -18,7 +18,7 @@ from coordinator.node.setup.interval_genesis import OwnMarket
 from gridaccord_base.settings import Strict
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import FlowSum, JointOutage
-from topology.grid import ELECTRICITY
+from topology.grid import ELECTRICITY, Terminal
 from topology.regions import Interconnection
 
 Hex = Annotated[str, Field(pattern="^([0-9a-f]{2})*$")]
@@ -71,6 +71,8 @@ class PublicGrid(Strict):
     links: tuple[Link, ...]
     sums: tuple[FlowSum, ...]
     joint_outages: tuple[JointOutage, ...]
+    link_outages: tuple[JointOutage, ...] = ()
+    link_terminals: tuple[Terminal, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +99,8 @@ def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> Publi
         links=tuple(_link(whole, link) for link in linked.nonzero()[0].tolist()),
         sums=whole.sums,
         joint_outages=whole.joint_outages,
+        link_outages=whole.link_outages,
+        link_terminals=whole.link_terminals,
     )
 
 
@@ -110,7 +114,7 @@ def departed_grid(region: str, asset: str, like: PublicGrid) -> PublicGrid:
         topology_root=MerkleTree(()).root,
         loss_bus=[0] if like.has_losses else [],
     )
-    empty = dict.fromkeys(("ties", "links", "sums", "joint_outages"), ())
+    empty = dict.fromkeys(("ties", "links", "sums", "joint_outages", "link_outages", "link_terminals"), ())
     return like.model_copy(update={"region": region, "equivalent": equivalent.SerializeToString().hex(), **empty})
 
 

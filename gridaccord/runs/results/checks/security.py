@@ -13,6 +13,7 @@ from gridaccord.runs.results.collect.with_feeders import with_feeders
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.production import known_stores, sites_of, trusted_market
 from gridaccord.runs.results.tables import FOLDER, SECURITY_TABLES, Row, write_rows
+from gridaccord.runs.results.whole_grid import with_terminals_last
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import Roster
@@ -53,12 +54,15 @@ class RunSecurity:
         rows = (row for region in then.regions for row in region.schedules[interval].schedule.rows)
         power_w = {row.resource: row.power_w for row in rows}
         sites = sites_of(then.regions)
+        outcome = self._record.outcomes[interval]
+        network = whole.network.without_branches(opened) if opened.size else whole.network
+        network, place_of_site, branches = with_terminals_last(network.with_shares(outcome.shares))
         dispatch = FinalDispatch(
-            network=whole.network.without_branches(opened) if opened.size else whole.network,
-            site=np.array([then.study.site(sites[name]) for name in self._names], dtype=np.int64),
+            network=network,
+            site=place_of_site[[then.study.site(sites[name]) for name in self._names]],
             offers=Book.of_curves([curves.get(name, _NO_OFFER) for name in self._names]),
             power_w=np.array([power_w.get(name, 0) for name in self._names], dtype=np.float64),
-            flow_w=np.delete(self._record.outcomes[interval].flow_w, opened),
+            flow_w=np.delete(outcome.flow_w, opened)[branches],
             link_w=np.array(ended.agreement.outcome.link_w if ended.agreement else (), dtype=np.float64),
         )
         timed = self._of_case.get(interval.start_s) or MarketInterval("", interval.start_s, interval.duration_s)

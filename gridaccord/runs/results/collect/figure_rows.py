@@ -149,9 +149,11 @@ def _other_limits(record: RunRecord, ended: EndedInterval) -> tuple[float, float
     prices = [per_mwh(row.shadow_price) for row in stated]
     violations_w = [row.violation_w for row in stated]
     if outcome := record.outcomes.get(ended.interval):
-        prices += map(per_mwh, outcome.outages.shadow_price.tolist())
+        # The room of a unit is no congestion.
+        of_lines = outcome.outages[~outcome.outages.is_room]
+        prices += map(per_mwh, of_lines.shadow_price.tolist())
         prices += (price for of_sums in outcome.sum_price.values() for price in of_sums.tolist())
-        violations_w += outcome.outages.violation_w.tolist()
+        violations_w += of_lines.violation_w.tolist()
     prices += (
         one.outcomes[ended.interval].other_shadow_price for one in record.feeders if ended.interval in one.outcomes
     )

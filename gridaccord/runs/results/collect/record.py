@@ -17,10 +17,10 @@ from gridaccord.ledgers.run_ledgers import is_home
 from gridaccord.runs.results.events import Event, read_events
 from gridaccord.runs.results.feeder_outcome import FeederRecord, divisions_of
 from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_kept_hubs
-from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, rules_of
+from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, connected, rules_of
 from gridaccord.runs.results.region_history import RegionHistory, read_kept_history
 from gridaccord.runs.results.run_grid import FeederGrid, RunLedgers, known_changes, open_run
-from gridaccord.runs.results.whole_grid import join, side_by_side, without_regions
+from gridaccord.runs.results.whole_grid import WholeGrid, join, side_by_side, without_regions
 from gridaccord.runs.runner.run_facts import RunFacts, bound_facts
 from gridaccord.runs.runner.run_folder import FORMAT, RunFolder
 from gridaccord_base.json_text import json_text
@@ -77,12 +77,22 @@ class RunRecord:
 
         With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
         """
-        if not self.folder.changes or self.folder.is_apart:
+        if self.folder.is_apart:
             return self
+        if not self.folder.changes:
+            regions = _at_terminals(self.study.grid, self.regions, ended.interval)
+            return self if regions is self.regions else replace(self, regions=regions)
         found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
         if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
             return replace(self, study=found.coupled, regions=found.regions, outcomes={ended.interval: outcome})
         return replace(self, study=found.real, regions=found.regions)
+
+
+def _at_terminals(grid: WholeGrid, regions: tuple[RegionHistory, ...], interval: Interval) -> tuple[RegionHistory, ...]:
+    """Return the histories with each unit at its terminal. Without terminals, this is the same tuple."""
+    if not grid.network.terminals:
+        return regions
+    return tuple(connected(region, own.network, interval) for region, own in zip(regions, grid.regions, strict=True))
 
 
 def read_kept_days(folder: RunLedgers) -> RunRecord:
@@ -152,7 +162,7 @@ def record_of(
         study = GridStudy(side_by_side(folder.public.interconnection, folder.grids), rules_of(folder))
         return RunRecord(folder, study, hub, regions, {}, [], feeders=feeders)
     study = GridStudy(join(folder.public.interconnection, folder.grids), rules_of(folder))
-    found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
+    found = ((one.interval, study.outcome(one, _at_terminals(study.grid, regions, one.interval))) for one in hub.ended)
     if folder.changes:
         found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
     outcomes = {interval: outcome for interval, outcome in found if outcome is not None}

@@ -59,7 +59,7 @@ from gridaccord.runs.results.tables import (
     TABLES,
     PackedRows,
     Row,
-    is_of_load_site,
+    is_of_added_site,
     packed_rows,
     write_rows,
 )
@@ -103,6 +103,7 @@ def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
     stores = RunFolder(record.folder.path).stores()
     identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.histories}
     figures = RunFigures(record, costs, has_case=case.is_known)
+    terminals = {terminal.id for grid in record.folder.grids for terminal in grid.network.terminals}
     for parts in (
         _rows_of_run(record, case),
         _rows_of_regions(record, case, identities),
@@ -114,7 +115,7 @@ def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
         for name, rows in parts:
             for row in rows:
                 figures.add(name, row)
-                if not is_of_load_site(name, row):
+                if not is_of_added_site(name, row, terminals):
                     yield name, row
 
 
@@ -264,14 +265,13 @@ def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
 
 def _region_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identities) -> Iterator[Row]:
     whole = record.study.grid
+    terminals = {terminal.id for terminal in whole.network.terminals}
     for number, (region, grid) in enumerate(zip(record.regions, whole.regions, strict=True)):
         # The network of a bidding feeder also has its parent's bus.
         buses = grid.buses[whole.region_of_bus[grid.buses] == number].tolist()
-        electric = [
-            bus
-            for bus in buses
-            if whole.network.carriers[bus] == ELECTRICITY and not whole.network.bus_ids[bus].endswith(LOAD_SITE)
-        ]
+        ids = whole.network.bus_ids
+        real = (bus for bus in buses if not ids[bus].endswith(LOAD_SITE) and ids[bus] not in terminals)
+        electric = [bus for bus in real if whole.network.carriers[bus] == ELECTRICITY]
         lmps = outcome.price[electric or buses]
         yield region_row(region, grid.network, outcome.interval, lmps.tolist(), identities[region.name])
 

@@ -54,9 +54,9 @@ class WholeRecord(RunRecord):
         study = self.study
         regions = [*self.regions]
         pairs = zip(networks, self.feeders, strict=True)
-        if above is not self.upper or any(network is not feeder.network for network, feeder in pairs):
+        if above.study is not self.upper.study or any(network is not feeder.network for network, feeder in pairs):
             study = GridStudy(join_feeders(above.study.grid, networks), study.rules)
-        if study is not self.study or any(feeder.has_versions for feeder in self.feeders):
+        if study is not self.study or above is not self.upper or any(feeder.has_versions for feeder in self.feeders):
             grids = study.grid.regions
             regions = [connected(region, grid.network, interval) for region, grid in zip(regions, grids, strict=True)]
         for number, feeder in enumerate(self.feeders, count):
