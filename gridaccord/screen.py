@@ -80,8 +80,8 @@ def remark_sections(diagnostics: Sequence[Diagnostic]) -> list[Section]:
 
 
 def warned_section(printed: Collection[Diagnostic]) -> Section:
-    """Return the codes of the diagnostics that have gone to standard error, with the doubts first."""
-    names = dict.fromkeys(diagnostic.code for diagnostic in (*doubts(printed), *printed))
+    """Return the codes of the warnings that have gone to standard error, with the doubts first."""
+    names = dict.fromkeys(diagnostic.code for diagnostic in (*doubts(printed), *printed) if not diagnostic.is_note)
     return whole(labelled({"warned above": some_of([*names])}))
 
 

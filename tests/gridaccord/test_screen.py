@@ -118,7 +118,8 @@ def test_a_run_with_the_options_of_make_run_answers_four_questions_in_35_lines(t
     assert texts["proof"].endswith("yet proves 2 of 2 intervals optimal within 0.01 EUR/h")
     assert texts[""].startswith("it trusts the validators")
     assert texts["report"].startswith(str(tmp_path / "run" / "report.html"))
-    assert texts["warned above"] == "outage-splits-grid, n-1-only-branches"
+    assert "warned above" not in texts
+    assert "warning" not in run.err + run.out
 
 
 @pytest.mark.heavy
