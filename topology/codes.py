@@ -404,7 +404,7 @@ OUTAGE_SPLITS_GRID = Code(
     "outage-splits-grid",
     Kind.EVENT,
     "the market leaves out an outage that would split the grid, with supply on either side",
-    "add `units` to `security`, or name the outage there",
+    "add `units` to `security`, or name the outage there. On chains, it must cut off no end of a tie-line",
 )
 OUTAGE_CUTS_OFF_DEMAND = Code(
     "outage-cuts-off-demand",
@@ -429,8 +429,8 @@ N_1_ONLY_BRANCHES = Code(
 NAMED_OUTAGE_SPLITS_GRID = Code(
     "named-outage-splits-grid",
     Kind.INEXACT_RESULT,
-    "a named outage would split the grid, and the market has no pick-up of lost power for it",
-    "study this outage with `clear`, and give some unit a `pickup_share` above 0",
+    "chains leave out a named outage that splits the grid, because it cuts off an end of a tie-line",
+    "study this outage with `clear`",
     _SECURE,
 )
 LINK_WITHOUT_RATING = Code(
@@ -450,8 +450,8 @@ OUTAGE_CUTS_OFF_BUS = Code(
 INJECTION_OUTAGE_NOT_SECURED = Code(
     "injection-outage-not-secured",
     Kind.INEXACT_RESULT,
-    "a market leaves out a selected outage of a unit or a link, as runs before 0.11.0 did",
-    "study these outages with `clear`",
+    "chains leave out an outage with a unit or a link, because no region can compute it alone",
+    "study these outages with `clear`, or choose regions so that each outage lies in one",
     _SECURE,
 )
 EMERGENCY_RATING_BELOW_NORMAL = Code(

@@ -25,7 +25,7 @@ const CHECK_MEANINGS = {
   schedule_cost: "the schedules also cost the same as in that central market",
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
-  outages: "after any one secured outage of lines, no monitored line exceeds its emergency rating",
+  outages: "after any one secured outage, no monitored line exceeds its emergency rating, and no responder its range",
   losses: "generation covers the losses of each area's lines",
   voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced constraints hold there",
   shadow_prices: "only lines at their limit have a shadow price",

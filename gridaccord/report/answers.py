@@ -80,7 +80,7 @@ _OPTIMAL_FOR_ROWS = (
     "these offers allow no cheaper dispatch on the linearized grid; it need not be the global AC optimum"
 )
 _ALSO_FEASIBLE = {
-    "outages": ", also after a secured outage of lines",
+    "outages": ", also after a secured outage",
     "losses": "; generation covers losses",
     "voltages": "; feeders keep their AC voltage and current limits",
 }

@@ -25,7 +25,8 @@ from tests.coordinator.market.test_outages_and_losses import operated
 from tests.support.coupling import MW, couple, generator, open_session, small_market
 from tests.support.families import check_batch
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import UNLIMITED_W, build_dc_network, splitting_outages
+from topology.ac.feeders import market_network
+from topology.dc import UNLIMITED_W, splitting_outages
 from topology.errors import GridError
 from topology.grid import Case, ControllableLink, NamedOutage, Resource
 from topology.plausibility import outage_warnings
@@ -171,7 +172,7 @@ def test_an_outage_across_regions_is_refused_by_name():
         triangle(NamedOutage("storm", ("L0", "L1"))).cut()
 
 
-def test_other_units_replace_a_lost_unit_or_link_in_proportion_to_their_size():
+def test_other_units_replace_a_lost_unit_or_link_in_proportion_to_their_room():
     named = [
         NamedOutage("c", units=("c",)),
         NamedOutage("all", units=(*"abc",)),
@@ -187,16 +188,16 @@ def test_other_units_replace_a_lost_unit_or_link_in_proportion_to_their_size():
     grid = replace(grid, resources=tuple(replace(unit, saved_mw=saved_mw[unit.id]) for unit in grid.resources))
     grid = with_terminals(grid)
     saved = check_saved_point(Case(grid))
-    # Without c, a makes 45 MW more and b 15. Two thirds of a's power and one third of b's take L2.
-    expected = [("both", 89.9999), ("c", 75), ("cable", 60)]
+    # Without c, a and b add 60 MW by their room of 210 and 100. Two thirds of a's power and one third of b's take L2.
+    expected = [("both", 89.9999), ("c", 40 + 60 * (2 * 210 + 100) / (3 * 310)), ("cable", 60)]
     assert [(row.outage, row.branch, row.flow_mw, row.limit_mw) for row in saved.overloads] == [
         (name, "L2", pytest.approx(mw), pytest.approx(55)) for name, mw in expected
     ]
-    assert saved.left_out == ["spur"]
+    assert saved.left_out == []
     missing_mw = {row["outage"]: row["excess_mw"] for row in saved.security["violations"] if not row["branch"]}
     assert missing_mw["all"] == pytest.approx(150)
-    warnings = " ".join(outage_warnings(grid, build_dc_network(grid)))
-    assert "split the grid" not in warnings, "the pick-up secures a named outage, although it has no fixed factors"
+    warnings = " ".join(outage_warnings(grid, market_network(grid)))
+    assert "split the grid" not in warnings, "the pick-up secures a named outage"
 
 
 @pytest.mark.parametrize(("lacks_offers", "limits"), [(False, 6 - 3), (True, 0)])

@@ -42,7 +42,7 @@ def tables(run):
     ran = gridaccord("report", run, "--quiet")
     assert ran.code == 0, ran.err
     assert "nobody buys a part of the losses" in ran.out
-    assert "also after a secured outage of lines; but an area that cleared its own market" in ran.out
+    assert "also after a secured outage; but an area that cleared its own market" in ran.out
     return read_tables(run / FOLDER)
 
 
