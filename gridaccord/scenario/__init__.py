@@ -22,6 +22,7 @@ look_ahead/    plans all stores together, over a horizon of any length
 day_ahead/     the day-ahead stage of a case: its inputs, and its plans
 stated_rules   chooses the stages that keep a case's minimums, rules of commitment and reserves
 households     the offers and batteries of households with accounts of their own
+shares         the shares in the pick-up of lost power outside a plan, and their networks
 allotment      the offers with which units keep limits on CO2 and energy
 market_checks  refuses keys that do not fit the case, and warns of those without effect
 feeder_workers  feeders as the unit of parallel work

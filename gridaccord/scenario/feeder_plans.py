@@ -90,6 +90,8 @@ class _MixedDays:
         above = _without_stores(market.during(numbers), frozenset(sites_in))
         self._planner = DayPlanner(above)
         self._networks = _upper_networks(above)
+        if not market.planning.is_committed:
+            self._networks = [*map(market.secured, numbers, self._networks)]
         self.days = above.days
         stops = [numbers.start + self._planner.look_ahead(day).stop for day in self.days]
         self._terminal = self._terminal_values(above, stops, ends)

@@ -71,6 +71,9 @@ class TrialAuctions:
             venue = Venue(network, rules, self._resources, self._site, regions, grid=grid, is_load=self._is_load)
             self._last = values, venue, DirectClearing(network, self._site, rules, self._is_load, self._names)
         _, venue, clearing = self._last
+        if venue.network.terminals:
+            venue = replace(venue, network=market.secured(number, venue.network))
+            clearing = DirectClearing(venue.network, self._site, venue.rules, self._is_load, self._names)
         offers = {offer.id: Curve.of(offer) for offer in market.expected_offers(number)}
         offers |= {name: Curve(power_w, ()) for name, power_w in market.outlook().price_takers_w(number).items()}
         book = Book.of_curves([stores.get(at) or offers.get(name, _NOTHING) for at, name in enumerate(self._names)])

@@ -6,7 +6,9 @@ periods         the offers of each period, and the limits of stores as arrays
 unit_rows       units: starts, minimum times and ramps
 store_rows      stores: the balance of energy, costs, room for reserve, and terminal values
 reserve_rows    the awards of reserves
-room_rows       room for the largest loss of power
+lost_power      the outages that take power from an island, as arrays
+pickup_rows     secures these with stated shares, while it is open which units run
+award_rows      awards the shares instead
 loss_passes     Newton's method for the losses of many periods
 grid_rows       the limits of a known grid, which join a program when a solution exceeds them
 feasibility     whether a unit or a store can keep its own rules

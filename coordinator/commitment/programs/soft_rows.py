@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -58,6 +59,19 @@ class SoftRows:
         self._multiples = of_market if is_short else {}
         self.misses: list[Miss] = []
         self.names: dict[int, str] = {}
+        self._room_per_mwh = shortage_price(rules) / MILLION
+        self.missing_rooms: list[int] = []
+        """The columns of the room that responders lack. The market does without it too, so it is no miss."""
+
+    @cached_property
+    def one(self) -> int:
+        """A column that is fixed at 1."""
+        return self.program.column(1, 1)
+
+    def missing_room(self, number: int, share: float = 1.0) -> int:
+        """Add a column for the room that responders lack, at this share of the price of missing reserve."""
+        self.missing_rooms.append(self.program.column(0, np.inf, share * self._room_per_mwh * self.weight_h[number]))
+        return self.missing_rooms[-1]
 
     def add(self, number: int, terms: Terms, low: float, high: float, weight: int) -> int:
         """Add the row `low <= terms + under - over <= high`, and return its position."""

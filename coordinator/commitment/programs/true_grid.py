@@ -13,19 +13,35 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.commitment.disclosure import Bounds, GridState, PrivateRows, RegionDay, disclosure_of, site_aliases
-from coordinator.commitment.model import MILLION, Store
+from coordinator.commitment.disclosure import (
+    Bounds,
+    GridState,
+    PrivateRows,
+    RegionDay,
+    disclosed_order,
+    disclosure_of,
+    site_aliases,
+)
+from coordinator.commitment.model import MILLION, Output, Store
+from coordinator.commitment.programs.award_rows import AwardRows
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.grid_rows import GridRows, Rows
+from coordinator.commitment.programs.lost_power import LostPower
+from coordinator.commitment.programs.pickup_rows import ALWAYS_ON, Flows, PickupRows, Ranges, StatedRows
 from coordinator.commitment.programs.soft_rows import MISSED_BALANCE, MISSED_LIMIT, Balance, SoftRows
 from coordinator.commitment.programs.true_losses import Cut, LinearFlow
+from coordinator.commitment.programs.unit_rows import UnitColumns
+from coordinator.commitment.reserves import shortage_price
 from coordinator.commitment.storage import power_range_w
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.limits import Operation
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
+from coordinator.market.outages import OutageLimits
 from coordinator.market.voltages import FeederRows, Voltages
 from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork
+from topology.pickup import NO_SHARES, Shares
 
 MOST_PASSES = 60
 """After so many solutions with new tangents of losses or voltages, the last one serves."""
@@ -42,6 +58,9 @@ _NOISE_MW = 5e-6
 _GAP_PER_MOVE = 1 / 16
 """The centre moves to a solution once the cuts miss at most this share of its excess."""
 _NO_FACTOR = 1e-9
+_LOSS_MARGIN = 0.25
+_DEAR_ROOM = 0.505
+"""As in `OutageLimits.is_room_too_dear`, this share of the value of lost load."""
 _FEEDER_MARGIN = 0.004
 """Stores that must charge stay this share inside a feeder's limits, or the market's tolerance would shed houses."""
 
@@ -58,7 +77,14 @@ class TrueGrid:
         self.is_short = False
         """True if no plan can avoid a shortage. A program's misses then cost the market's penalties."""
         self._rules = rules
-        lossless = {id(network): replace(network, resistance=None) for network in networks}
+        self.overload_per_room = rules.line_violation_micro_per_mwh / shortage_price(rules)
+        """The price of an overload, as a multiple of that of missing room."""
+        distinct = {id(network): network for network in networks}
+        lost = {key: LostPower(network) for key, network in distinct.items() if _lacks_shares(network)}
+        self.lost = [lost.get(id(network)) for network in networks]
+        """The losses of power in each interval whose network has no shares yet. `limits` has the other outages."""
+        distinct |= {key: own.network for key, own in lost.items()}
+        lossless = {key: replace(network, resistance=None) for key, network in distinct.items()}
         self.limits = GridRows([lossless[id(network)] for network in networks], rules, min(rules.overload_w(), 0))
         self.flows_mw = [np.zeros(network.branch_count) for network in networks]
         """The flows of the last solution. Each program takes its first tangents there."""
@@ -69,6 +95,14 @@ class TrueGrid:
         grid = copy(self)
         grid.is_short |= is_short
         grid._place(days)
+        return grid
+
+    def with_shares(self, shares: Sequence[Shares]) -> TrueGrid:
+        """Return the grid in which each interval has its responders. It begins at the flows of the last solution."""
+        pairs = [*zip(self.networks, shares, strict=True)]
+        shared = {(id(network), own): network.with_shares(own) for network, own in pairs}
+        grid = TrueGrid(self.days, [shared[id(network), own] for network, own in pairs], self._rules)
+        grid.flows_mw = list(self.flows_mw)
         return grid
 
     def _place(self, days: Sequence[RegionDay]) -> None:
@@ -100,6 +134,40 @@ class TrueGrid:
                     site_w[position[offer.bus]] += offer.fixed_w
             self.fixed_mw.append(model.feeds @ site_w / MILLION)
 
+    def offered_mw(self, number: int) -> FloatArray:
+        """Return the lowest and the highest power of each site and link in an interval, and its highest price."""
+        network = self.networks[number]
+        table = np.zeros((3, len(self._position)))
+        for day in self.days:
+            for offer in _whole_offers(*day.span_of(number), self._rules):
+                site = self._position[offer.bus]
+                table[:2, site] += offer.fixed_w, offer.fixed_w + sum(step.width_w for step in offer.steps)
+                table[2, site] = offer.steps[-1].price_micro_per_mwh if offer.steps else 0
+        of_links = [network.link_min_w, network.link_max_w, np.zeros(len(network.link_ids))]
+        return np.hstack([table, of_links]) / MILLION
+
+    def responder_ranges(self, number: int, units: Sequence[Sequence[UnitColumns]], offered_mw: FloatArray) -> Ranges:
+        """Return the units that may respond in an interval, given the columns of each region's committed units."""
+        lost = self.lost[number]
+        assert lost is not None, "the network has no shares yet"
+        lowest_mw, highest_mw, price_per_mwh = offered_mw[:, lost.bus]
+        on = np.full(len(lost.bus), ALWAYS_ON)
+        is_certain = np.ones(len(lost.bus), dtype=np.bool_)
+        place_of = {terminal.id: place for place, terminal in enumerate(lost.terminals)}
+        for day, own in zip(self.days, units, strict=True):
+            span, in_span = day.span_of(number)
+            columns_of = dict(zip(disclosed_order(day), own, strict=False))
+            for unit in span.assets.units:
+                if (place := place_of.get(day.site_of[unit.name])) is not None:
+                    columns = columns_of[unit.name]
+                    output = (unit.output(in_span) if columns.most[number] else None) or Output(0)
+                    lowest_mw[place] = output.min_w / MILLION
+                    highest_mw[place] = output.max_w / MILLION
+                    price_per_mwh[place] = output.steps[-1][1] / MILLION if output.steps else 0
+                    on[place] = columns.on[number]
+                    is_certain[place] = columns.least[number]
+        return Ranges(lowest_mw, highest_mw, price_per_mwh, on, is_certain)
+
     def feeder_rows(self) -> list[list[FeederRows]]:
         """Return the feeders of each interval, with the rows of the last solution."""
         by_interval = self.limits.kinds
@@ -120,6 +188,10 @@ class TrueGrid:
         accepted_w = np.empty_like(order)
         accepted_w[order] = (given_w[bus] - before_w).clip(0, steps.width_w[order])
         return Operation(steps, accepted_w, to_whole(injection_mw * MILLION))
+
+
+def _lacks_shares(network: DcNetwork) -> bool:
+    return bool(network.terminals) and network.security is not None and network.shares == NO_SHARES
 
 
 def _all_stores(day: RegionDay) -> list[Store]:
@@ -175,6 +247,10 @@ class _Interval:
     rows: list[int] = field(default_factory=list)
     factors: list[FloatArray] = field(default_factory=list)
     cuts: dict[int, Cut] = field(default_factory=dict)
+    flow_columns: dict[int, int] = field(default_factory=dict)
+    """The column of each line whose flow the rows for a pick-up need."""
+    room_rows: dict[int, int] = field(default_factory=dict)
+    """The terminal's line in each row for room."""
 
 
 class TrueRows:
@@ -184,7 +260,11 @@ class TrueRows:
     """
 
     def __init__(self, grid: TrueGrid, soft: SoftRows, margin_mw: float, loss_share: float) -> None:
-        self._grid = grid
+        self.grid = grid
+        self.pickups: dict[int, PickupRows] = {}
+        """The rows for lost power, in the intervals whose networks have no shares yet."""
+        self.flow_mw: dict[int, FloatArray] = {}
+        """The flows of the last solution in these intervals."""
         self._soft = soft
         self._margin_mw = margin_mw
         self._loss_share = loss_share
@@ -199,30 +279,80 @@ class TrueRows:
         """Begin the passes for a new dispatch."""
         self._passes = 0
         self.is_settled = True
-        self._grid.limits.renew_feeders()
+        self.grid.limits.renew_feeders()
 
     def add_interval(self, number: int, feeds: Sequence[int]) -> None:
-        network = self._grid.networks[number]
+        network = self.grid.networks[number]
         losses = Losses.first(network)
         buses = network.bus_count if losses is not None else 0
         cost = _DAMPING_PER_MWH * _EXCESS_MW * self._soft.weight_h[number]
         excess = self._soft.program.columns(0, np.zeros(buses), cost)
-        flow = None if losses is None else LinearFlow(network, losses, self._grid.flows_mw[number])
+        flow = None if losses is None else LinearFlow(network, losses, self.grid.flows_mw[number])
         is_open = np.zeros(buses, dtype=np.bool_)
         interval = _Interval(number, np.array(feeds, dtype=np.int64), excess, flow, is_open, _parts_of(network))
-        interval.has_centre = bool(self._grid.flows_mw[number].any()) and not network.feeders
+        interval.has_centre = bool(self.grid.flows_mw[number].any()) and not network.feeders
         self._intervals.append(interval)
         self.balances.append([])
         self._state(interval, [])
 
+    def add_pickup(self, number: int, units: Sequence[Sequence[UnitColumns]]) -> None:
+        """Let the program choose the responders of an interval, unless its network has them."""
+        if (lost := self.grid.lost[number]) is None:
+            return
+        interval = self._intervals[number]
+        model = self.grid.limits.models[number]
+        offered_mw = self.grid.offered_mw(number)
+
+        def terms(line: int) -> Terms:
+            if (bus := lost.bus_of_terminal.get(line)) is not None:
+                feeds = self.grid.feeds[number]
+                own = slice(*feeds.indptr[bus : bus + 2])
+                variable = zip(interval.feeds[feeds.indices[own]].tolist(), feeds.data[own].tolist(), strict=True)
+                return [*variable, (self._soft.one, self.grid.fixed_mw[number].item(bus))]
+            if line not in interval.flow_columns:
+                interval.flow_columns[line] = self._soft.program.column(-np.inf, np.inf)
+                self._add_flow(interval, line)
+            return [(interval.flow_columns[line], 1.0)]
+
+        def range_mw(line: int) -> tuple[float, float]:
+            factors = model.rows_of_lines(number, np.array([line])).factors[0] @ model.feeds
+            low_mw, high_mw = np.sort(offered_mw[:2] * factors, axis=0).sum(axis=1) + model.idle_flow_w[line] / MILLION
+            # The factors leave out losses, which add to the flow into a part with demand.
+            margin_mw = (
+                _LOSS_MARGIN * max(-low_mw, high_mw) if line not in lost.bus_of_terminal and interval.flow else 0
+            )
+            return round(low_mw - margin_mw, 7), round(high_mw + margin_mw, 7)
+
+        kind = AwardRows if lost.is_awarded else StatedRows
+        ranges = self.grid.responder_ranges(number, units, offered_mw)
+        self.pickups[number] = kind(self._soft, number, lost, ranges, Flows(terms, range_mw))
+
+    def _add_flow(self, interval: _Interval, line: int) -> None:
+        """Add the row that gives a line's column its flow."""
+        model = self.grid.limits.models[interval.number]
+        factors = model.rows_of_lines(interval.number, np.array([line])).factors
+        factors, constants_mw = self._with_losses(interval, factors)
+        terms, fixed_mw = self._terms(interval, factors[0], 0.0)
+        fixed_mw += constants_mw.item(0) + model.idle_flow_w.item(line) / MILLION
+        interval.rows.append(self._soft.program.row([*terms, (interval.flow_columns[line], -1)], -fixed_mw, -fixed_mw))
+        interval.factors.append(factors[0])
+
+    def has_dear_room(self, number: int, duals: FloatArray) -> bool:
+        """Return whether the room of one responder is so dear that the market would lower its weight."""
+        rows = self._intervals[number].room_rows
+        weight = from_fixed(np.array(self.grid.networks[number].shares.room_weight), FACTOR_BITS)
+        price_per_mwh = np.abs(duals[[*rows]]) * weight / self._soft.weight_h[number]
+        lost_per_mwh = self._soft.lost / max(self._soft.weight_h)
+        return bool(rows) and bool(np.bincount([*rows.values()], price_per_mwh).max() > _DEAR_ROOM * lost_per_mwh)
+
     def injections_mw(self, values: FloatArray) -> FloatArray:
         """Return what resources and links inject in a solution, by interval and bus."""
-        parts = zip(self._grid.feeds, self._grid.fixed_mw, self._intervals, strict=True)
+        parts = zip(self.grid.feeds, self.grid.fixed_mw, self._intervals, strict=True)
         return np.array([matrix @ values[interval.feeds] + fixed_mw for matrix, fixed_mw, interval in parts])
 
     def add_missing(self, values: FloatArray, duals: FloatArray | None) -> bool:
         """Add the rows that a solution lacks, and return whether there are any. Without `duals`, add only limits."""
-        grid = self._grid
+        grid = self.grid
         injections_mw = self.injections_mw(values)
         net_mw = injections_mw.copy()
         operations: dict[int, Operation] = {}
@@ -241,13 +371,18 @@ class TrueRows:
             self._state(self._intervals[number], [*self._intervals[number].cuts.values()])
         # New limits change the flows, so they come before the losses.
         waiting = {*changed, *(rows.period for rows in added)}
+        for number, pickup in self.pickups.items():
+            if number not in waiting:
+                self.flow_mw[number] = grid.limits.models[number].flow_w(net_mw[number] * MILLION) / MILLION
+                if pickup.add_missing(values, self.flow_mw[number]):
+                    waiting.add(number)
         has_tangents = bool(changed)
         for interval in self._intervals if self._passes < MOST_PASSES else ():
             if interval.flow and duals is not None and interval.number not in waiting:
                 has_tangents |= self._refine_losses(interval, values, duals, operations.get(interval.number))
         self._passes += has_tangents
         self.is_settled = self._passes < MOST_PASSES
-        return has_tangents or bool(added)
+        return has_tangents or bool(waiting)
 
     def _refine_losses(
         self, interval: _Interval, values: FloatArray, duals: FloatArray, operation: Operation | None
@@ -255,7 +390,7 @@ class TrueRows:
         """Give an interval a further cut or a new centre, unless its losses are true. Return whether it got either."""
         flow = interval.flow
         assert flow is not None, "the grid has losses"
-        flow_mw = self._grid.flows_mw[interval.number]
+        flow_mw = self.grid.flows_mw[interval.number]
         excess_mw = values[interval.excess] * _EXCESS_MW
         price = self.bus_prices(interval.number, duals) + _DAMPING_PER_MWH
         # The error of a price grows with that price, and with the root of the share.
@@ -278,10 +413,10 @@ class TrueRows:
         is_cut_off = gap_mw > weights @ allowed_mw
         has_moved = not self.keeps_centres and flow.gross_mw(move_mw).sum() > allowed_mw.sum()
         if not interval.has_centre or (has_moved and not (is_cut_off and gap_mw > _GAP_PER_MOVE * true_mw)):
-            network = self._grid.networks[interval.number]
+            network = self.grid.networks[interval.number]
             losses = Losses.first(network)
             assert losses is not None, "the grid has losses"
-            feeders = (kind for kind in self._grid.limits.kinds[interval.number] if isinstance(kind, Voltages))
+            feeders = (kind for kind in self.grid.limits.kinds[interval.number] if isinstance(kind, Voltages))
             losses = losses.beside(kind.at(operation) for kind in feeders if operation)
             interval.flow = LinearFlow(network, losses, flow_mw)
             interval.has_centre = True
@@ -310,16 +445,19 @@ class TrueRows:
         interval.rows = []
         interval.factors = []
         interval.cuts = {}
-        factors = self._grid.limits.models[number].balances
+        interval.room_rows = {}
+        factors = self.grid.limits.models[number].balances
         constants_mw = np.zeros(len(factors))
         if interval.flow:
             factors, constants_mw = interval.flow.balances()
         self.balances[number] = []
         for on_buses, constant_mw in zip(factors, constants_mw.tolist(), strict=True):
             row = self._add_soft_row(interval, on_buses, -constant_mw, -constant_mw, MISSED_BALANCE)
-            self.balances[number].append(Balance(row, on_buses @ self._grid.feeds[number]))
-        for rows in self._grid.limits.limits_in(number):
+            self.balances[number].append(Balance(row, on_buses @ self.grid.feeds[number]))
+        for rows in self.grid.limits.limits_in(number):
             self._add_limits(interval, rows)
+        for line in interval.flow_columns:
+            self._add_flow(interval, line)
         for cut in cuts:
             self._add_cut(interval, cut._replace(weights=cut.weights * interval.is_open))
 
@@ -327,19 +465,41 @@ class TrueRows:
         high = np.where(interval.is_open, np.inf, 0)
         self._soft.program.bound(interval.excess, np.zeros(len(high)), high)
 
+    def _with_losses(self, interval: _Interval, factors: FloatArray) -> tuple[FloatArray, FloatArray]:
+        """Return the factors and the constants of rows that count the injections after losses."""
+        if interval.flow is None:
+            return factors, np.zeros(len(factors))
+        # These injections equal the flows that leave each bus.
+        return interval.flow.sums(factors @ self.grid.networks[interval.number].incidence.T)
+
     def _add_limits(self, interval: _Interval, rows: Rows) -> None:
-        factors = rows.factors
-        constants_mw = np.zeros(len(factors))
-        if interval.flow:
-            # The rows count the injections after losses, which equal the flows that leave each bus.
-            factors, constants_mw = interval.flow.sums(factors @ self._grid.networks[interval.number].incidence.T)
+        factors, constants_mw = self._with_losses(interval, rows.factors)
         low_mw = rows.low_w / MILLION - constants_mw
         high_mw = rows.high_w / MILLION - constants_mw
         margin_mw = np.minimum(self._margin_mw, (high_mw - low_mw) / 200)
-        if rows.kind is Voltages and self._grid.has_needs_in_feeders:
+        if rows.kind is Voltages and self.grid.has_needs_in_feeders:
             margin_mw = _FEEDER_MARGIN * np.minimum(np.abs(low_mw), np.abs(high_mw))
-        for on_buses, low, high, name in zip(factors, low_mw + margin_mw, high_mw - margin_mw, rows.names, strict=True):
-            self._soft.names[self._add_soft_row(interval, on_buses, low, high, MISSED_LIMIT)] = name
+        responders = self._responders_in(interval.number) if rows.kind is OutageLimits else {}
+        for row, (place, name) in enumerate(zip(rows.places, rows.names, strict=True)):
+            if place in responders:
+                self._add_room_row(interval, factors[row], low_mw.item(row), high_mw.item(row))
+                interval.room_rows[interval.rows[-1]] = responders[place]
+            else:
+                sides_mw = low_mw[row] + margin_mw[row], high_mw[row] - margin_mw[row]
+                self._add_soft_row(interval, factors[row], *sides_mw, MISSED_LIMIT)
+            self._soft.names[interval.rows[-1]] = name
+
+    def _responders_in(self, number: int) -> dict[int, int]:
+        """Return the responder's line in each limit on room, by its place among the limits after outages."""
+        limits = next(kind for kind in self.grid.limits.kinds[number] if isinstance(kind, OutageLimits))
+        return {place: limits.line.item(place) for place in np.flatnonzero(limits.is_room).tolist()}
+
+    def _add_room_row(self, interval: _Interval, on_buses: FloatArray, low: float, high: float) -> None:
+        """Add a weighted limit on room. As in the market, a miss costs the price of an overload times that weight."""
+        terms, fixed_mw = self._terms(interval, on_buses, 0.0)
+        terms += ((self._soft.missing_room(interval.number, self.grid.overload_per_room), sign) for sign in (1, -1))
+        interval.rows.append(self._soft.program.row(terms, low - fixed_mw, high - fixed_mw))
+        interval.factors.append(on_buses)
 
     def _add_soft_row(self, interval: _Interval, on_buses: FloatArray, low: float, high: float, weight: int) -> int:
         terms, fixed_mw = self._terms(interval, on_buses, 0.0)
@@ -360,10 +520,10 @@ class TrueRows:
     def _terms(self, interval: _Interval, on_buses: FloatArray, on_excess: FloatArray | float) -> tuple[Terms, float]:
         """Return `on_buses @ (injection - excess) + on_excess @ excess` as an expression and a constant."""
         columns = interval.feeds
-        factors: FloatArray = on_buses @ self._grid.feeds[interval.number]
+        factors: FloatArray = on_buses @ self.grid.feeds[interval.number]
         if interval.flow:
             columns = np.append(columns, interval.excess)
             factors = np.append(factors, (on_excess - on_buses) * _EXCESS_MW)
         counts = np.abs(factors) > _NO_FACTOR
         terms = [*zip(columns[counts].tolist(), factors[counts].tolist(), strict=True)]
-        return terms, float(on_buses @ self._grid.fixed_mw[interval.number])
+        return terms, float(on_buses @ self.grid.fixed_mw[interval.number])

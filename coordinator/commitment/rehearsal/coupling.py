@@ -13,6 +13,7 @@ from coordinator.commitment.bands import Band, within
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
+from coordinator.commitment.shares import offered_ranges_w
 from coordinator.commitment.storage import power_range_w
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
@@ -35,6 +36,7 @@ from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray, to_whole
 from topology.dc import UNLIMITED_W
+from topology.pickup import PowerRange, Responder, running_responders
 from topology.regions import RegionGrid
 
 _NEAR_MICRO_PER_MWH = 4000
@@ -49,6 +51,24 @@ class Rehearsal(NamedTuple):
     is_extreme: bool = False
     planned_w: Sequence[Mapping[str, int]] = ()
     """The injection that a plan with prices expects at each site."""
+    available_w: Sequence[Mapping[str, PowerRange]] = ()
+    """The whole range of the planned unit at each site. Its offer may be narrower."""
+
+    def responders(self, number: int, shares: Mapping[str, int]) -> tuple[Responder, ...]:
+        """Return the region's units that pick up lost power in an interval, given the shares by terminal."""
+        return running_responders(shares, offered_ranges_w(self.offers[number]), self.available_w[number])
+
+
+def _available_w(day: RegionDay) -> list[dict[str, PowerRange]]:
+    """Return the `available_w` of a day and its look-ahead."""
+    return [
+        {
+            day.site_of[unit.name]: (output.min_w, output.max_w)
+            for unit in span.assets.units
+            if (output := unit.output(place))
+        }
+        for span, place in map(day.span_of, range(day.horizon))
+    ]
 
 
 @dataclass(frozen=True)
@@ -66,13 +86,16 @@ class Rehearsed:
     losses: Losses | None = None
     voltages: Voltages | None = None
     site_w: IntArray | None = None
+    has_shares: bool = False
+    """True if any region has responders. The limits after outages then hold only for this interval."""
 
     @staticmethod
     def of(grid: RegionGrid, public: PublicNetwork, agent: RegionAgent, clearing: Clearing) -> Rehearsed:
         loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
         loss_w = clearing.loss_w.astype(np.float64)
         site_w = agent.injection_w(clearing.accepted_w)
-        return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, clearing.losses, clearing.voltages, site_w)
+        solved = clearing.losses, clearing.voltages, site_w
+        return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, *solved, agent.has_shares)
 
     def part_of(self, member: RegionGrid) -> Rehearsed:
         """Return the part of one of the joined regions. The first of them counts all phase shifters."""
@@ -152,7 +175,8 @@ def rehearsal(day: RegionDay, plan: Plan | None, awards_w: Mapping[str, Awards] 
         ]
         for number, others in enumerate(day.offers)
     ]
-    return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
+    later = rehearsal(day.ahead, None).offers if day.ahead and plan is None else ()
+    return Rehearsal([*offers, *later], available_w=_available_w(day))
 
 
 def rehearsal_at_prices(
@@ -199,7 +223,7 @@ def rehearsal_at_prices(
             offer = Offer(store.name, site, low_w, (Step(high_w - low_w, prices[site][number]),))
             offers.append(at_plan(offer, power_w[number], number))
         by_interval.append(offers)
-    return Rehearsal(by_interval, planned_w=planned_w)
+    return Rehearsal(by_interval, planned_w=planned_w, available_w=_available_w(day))
 
 
 def _between(steps: Iterable[tuple[int, int]], least: int, most: int) -> Iterator[Step]:
@@ -227,7 +251,7 @@ def extreme_rehearsal(day: RegionDay, stores: Container[str], price: int) -> Reh
                 if store.name in stores and low_w < high_w:
                     steps = (Step(high_w - low_w, price),)
                     offers[first + number].append(Offer(store.name, day.site_of[store.name], low_w, steps))
-    return Rehearsal(offers, is_extreme=True)
+    return Rehearsal(offers, is_extreme=True, available_w=_available_w(day))
 
 
 def _relaxed(unit: Unit, number: int) -> Output:
@@ -259,11 +283,15 @@ class OperatingPoint(NamedTuple):
 
 
 def rehearse(
-    sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal], expected: Sequence[OperatingPoint] = ()
+    sessions: Sequence[CouplingSession],
+    requests: Sequence[Rehearsal],
+    expected: Sequence[OperatingPoint] = (),
+    shares: Sequence[Mapping[str, int]] = (),
 ) -> list[list[Rehearsed]]:
     """Couple all regions in one process, and return the intervals of each. `sessions` has one for each interval.
 
     If the losses begin at the `expected` points, they end there exactly, and not only within the market's tolerance.
+    The units that run pick up lost power with the `shares` of each interval.
     """
     found: list[list[Rehearsed]] = [[] for _ in requests]
     latest: dict[CouplingSession, list[Rehearsed]] = {}
@@ -273,6 +301,9 @@ def rehearse(
         if session.cut.joined:
             offers = [[offer for own in offers for offer in own]]
         steps = [step_table(own, grid, session.rules) for own, grid in zip(offers, grids, strict=True)]
+        if shares:
+            responders = (request.responders(number, shares[number]) for request in requests)
+            session.use_responders(sorted(responder for own in responders for responder in own))
         if expected:
             _expect_losses(session, expected[number])
         if session not in latest or _depends_on_offers(session):

@@ -17,6 +17,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.sites import values_at_sites
 from coordinator.market.voltages import FeederRows
 from topology.arrays import FloatArray, IntArray, to_whole
+from topology.dc import UNLIMITED_W
 from topology.regions import RegionGrid
 
 _RowParts = dict[Bounds, tuple[FloatArray, float]]
@@ -55,12 +56,19 @@ class KnownGrid:
         self.latest = intervals
         states = []
         for number, one in enumerate(intervals):
-            key, limits = id(one.grid), one.limits
+            key = _key(number, one)
+            limits = one.limits
             self._first.setdefault(key, one)
             bounds = map(Bounds, limits.names, limits.min_w.tolist(), limits.max_w.tolist())
             parts = zip(limits.factors, limits.fixed_w.tolist(), strict=True)
             lasting = (row for row in zip(bounds, parts, strict=True) if not row[0].name.startswith(FEEDER_ROW))
-            self._limits.setdefault(key, {}).update(lasting)
+            known = self._limits.setdefault(key, {})
+            if one.has_shares:
+                # Other units may run than in the last rehearsal. The room of one that has stopped has no limit.
+                for stale in [row for row in known if row.name in limits.names]:
+                    del known[stale]
+                lasting = (row for row in lasting if row[0].min_w > -UNLIMITED_W or row[0].max_w < UNLIMITED_W)
+            known.update(lasting)
             named = zip(limits.names, limits.gates, strict=False)
             self._gates.setdefault(key, {}).update(row for row in named if not row[0].startswith(FEEDER_ROW))
             if one.voltages is not None:
@@ -89,15 +97,13 @@ class KnownGrid:
         rehearsed = self.latest[number]
         if (losses := rehearsed.loss_rows) is not None and row in losses.names:
             return losses.gates[losses.names.index(row)]
-        return self._gates[id(rehearsed.grid)].get(row, ())
+        return self._gates[_key(number, rehearsed)].get(row, ())
 
     @property
     def networks(self) -> list[PrivateRows]:
-        firsts = list(self._first.values())
-        of_intervals = (
-            self._network(firsts[self._states[number].network], rows) for number, rows in self._feeder_rows()
-        )
-        return [*(self._network(first, {}) for first in firsts), *of_intervals]
+        keys = list(self._first)
+        of_intervals = (self._network(keys[self._states[number].network], rows) for number, rows in self._feeder_rows())
+        return [*(self._network(key, {}) for key in keys), *of_intervals]
 
     @property
     def states(self) -> list[GridState]:
@@ -154,11 +160,12 @@ class KnownGrid:
                 flows_w.setdefault(key, [0] * len(self.latest))[number] += losses.around_w.item(end)
         return flows_w
 
-    def _network(self, first: Rehearsed, of_feeders: _RowParts) -> PrivateRows:
+    def _network(self, key: object, of_feeders: _RowParts) -> PrivateRows:
+        first = self._first[key]
         grid = first.grid
         public = first.public
         at_sites = {row: (values_at_sites(grid.network, slopes), w) for row, (slopes, w) in of_feeders.items()}
-        limits = self._limits[id(grid)] | at_sites
+        limits = self._limits[key] | at_sites
         network, shared, count = grid.network, public.interconnection, public.component_count
         component = public.component_of(grid.index, network.components[grid.boundary])[network.components]
         balances = values_at_sites(network, (component == np.arange(count)[:, None]).astype(np.float64))
@@ -172,6 +179,11 @@ class KnownGrid:
             _link_factors(grid, factors, len(shared.link_ids)),
             np.array([*[0.0] * count, *(fixed_w for _, fixed_w in limits.values())]),
         )
+
+
+def _key(number: int, rehearsed: Rehearsed) -> object:
+    """Return what the intervals with the same rows have in common."""
+    return id(rehearsed.grid), number if rehearsed.has_shares else None
 
 
 def _through_plan(

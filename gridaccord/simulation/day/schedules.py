@@ -14,6 +14,7 @@ from coordinator.commitment.model import MILLION, Output, State, Unit, UnitPlan
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.shares import Responding
 
 
 class Standby(NamedTuple):
@@ -47,6 +48,7 @@ class Expected(NamedTuple):
     offers: list[Offer]
     running: set[str]
     idle: Mapping[str, Standby]
+    responding: Responding = Responding()
 
 
 class Schedule(NamedTuple):

@@ -249,4 +249,4 @@ class RunningStores:
 
     def _period(self, period: int, expected: Expected) -> Period:
         book = build_book(expected.offers, {}, self._market.case.grid.site_position, self._outlook.rules)
-        return self._outlook.period(period, expected.interval, book)
+        return self._outlook.period(period, expected.interval, book, expected.responding)

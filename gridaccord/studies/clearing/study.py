@@ -266,7 +266,7 @@ class Study:
         rules = market.parameters.rules
         offers = (
             self._offers
-            if market.ahead
+            if market.ahead or market.held_at_minimum
             else refined(network, self._shown(market.offers(number)), demand_w, rules).offers
         )
         agreed = (latest.losses, latest.given) if is_latest else (None, ())

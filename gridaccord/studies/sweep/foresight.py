@@ -158,7 +158,8 @@ class _Horizon:
         )
         book = build_book(offers, {}, self._market.case.grid.site_position, self._rules)
         steps = tabulate(book, self._rules).steps
-        return Period(self._cuts[number].network, steps, self.length_h, self.weights_h[number])
+        network = self._market.responding(number).network(self._cuts[number].network, book, self._rules)
+        return Period(network, steps, self.length_h, self.weights_h[number])
 
     def _program(self, first: _Boundary, periods: Sequence[Period], value_per_mwh: FloatArray) -> LookAhead:
         limits = store_limits(self.stores, range(first.number, first.number + len(periods)))

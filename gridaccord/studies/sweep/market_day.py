@@ -216,6 +216,8 @@ def _figures_of(
     elif (network.terminals or network.shifters) and not is_alone:
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
         network = simulation.markets.latest.network
+    elif network.terminals:
+        network = network.with_shares(outcome.cleared.solved_network.shares)
     central = solve_central(Problem(network, steps, rules, *agreed))
     lmps: dict[str, list[float]] = {}
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):

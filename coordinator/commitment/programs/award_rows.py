@@ -1,0 +1,214 @@
+"""The rows with which a program awards the shares in the pick-up of lost power.
+
+A responder's part depends on the ratios of all shares, which is not linear. So each unit gets an **award** r in MW, and
+a loss makes a **call** on the fixed part c = min(1, its possible size / the largest loss) of each award:
+
+    power[j] + c * r[j] <= highest[j] * on[j]
+    loss <= c * (sum of the awards that remain + missing room)
+    |flow after the centre has replaced the loss + c * sum of r[j] * factor[j]| <= emergency rating
+
+A negative loss calls downwards in the same way. With the awards as shares, each unit picks up at most its call, and the
+true flow lies between those without a call and with the whole call. So the awards are secure, but may cost a little
+more than the best shares. An interval needs no rows as long as shares in proportion to the room keep all limits.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+import numpy as np
+
+from coordinator.commitment.programs.formulation import Terms, times
+from coordinator.commitment.programs.lost_power import LostPower
+from coordinator.commitment.programs.pickup_rows import (
+    ALWAYS_ON,
+    NOTHING_MW,
+    Flows,
+    PickupRows,
+    Ranges,
+    worst_overloads,
+)
+from coordinator.commitment.programs.soft_rows import SoftRows
+from topology.arrays import FloatArray, IntArray
+
+_SMALL_SHARE = 1e-3
+_NO_SHARE = 1e-6
+_AMPLE = 2
+"""Some units have ample room if they could replace this multiple of each loss."""
+_CANCELLED = 0.5
+"""A loss is only the difference of two flows if it is below this share of them, as for a link with losses."""
+
+
+@dataclass
+class _Island:
+    """The columns of an island: the sum of its awards, and its missing room. `called` has the largest c by sign."""
+
+    units: list[int]
+    largest_mw: float
+    total: int
+    missing: int
+    called: dict[int, float] = field(default_factory=lambda: {1: 0.0, -1: 0.0})
+
+
+class AwardRows(PickupRows):
+    """The rows of an interval whose shares are awarded. `awards` has the column of each unit that has got one.
+
+    A unit that is not committed may have a `minimum_mw`. It then responds only from that power on. Once the interval
+    has rows, such a unit has a column in `at_minimum`, which must be 0 or 1.
+    """
+
+    def __init__(self, soft: SoftRows, number: int, lost: LostPower, units: Ranges, flows: Flows) -> None:
+        super().__init__(soft, number, lost, units, flows)
+        self.awards: dict[int, int] = {}
+        self.minimum_mw = np.full(len(lost.terminals), -np.inf)
+        self.at_minimum: dict[int, int] = {}
+        self._islands: dict[int, _Island] = {}
+        self._calls: dict[tuple[int, int], float] = {}
+        self._line_rows = Counter[tuple[int, int, int]]()
+
+    def shares(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
+        """Return secure shares that leave the market the most freedom.
+
+        A unit with a share cannot sell all its power. So if the dearest units have ample room, only they get shares.
+        """
+        lost_mw = self._lost_mw(flow_mw)
+        room_mw = self._room_mw(self._running(values, flow_mw), flow_mw)
+        shares = self._by_room(lost_mw, room_mw)
+        for dearest in self._dearest(shares):
+            if self._is_secure(flow_mw, _AMPLE * lost_mw, dearest, room_mw):
+                return dearest
+        if not self._is_secure(flow_mw, lost_mw, shares, room_mw):
+            shares = self._awarded(values, flow_mw)
+        in_island = np.bincount(self._lost.island_of_responder, shares)[self._lost.island_of_responder]
+        large = shares * (shares >= _SMALL_SHARE * in_island)
+        return (
+            large if self._is_secure(flow_mw, lost_mw, large, room_mw) else shares * (shares >= _NO_SHARE * in_island)
+        )
+
+    def add_missing(self, values: FloatArray, flow_mw: FloatArray) -> bool:
+        lost_mw = self._lost_mw(flow_mw)
+        room_mw = self._room_mw(self._running(values, flow_mw), flow_mw)
+        if self._is_secure(flow_mw, lost_mw, self._by_room(lost_mw, room_mw), room_mw):
+            return False
+        signs = np.sign(lost_mw).astype(np.int64)
+        count = len(self._calls)
+        for loss in np.flatnonzero(signs).tolist():
+            if (loss, signs[loss]) not in self._calls:
+                self._add_call(loss, lost_mw, flow_mw)
+        if len(self._calls) > count:
+            self._add_room()
+            return True
+        return self._add_lines(self._awarded(values, flow_mw), lost_mw, flow_mw, signs)
+
+    def _running(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
+        return np.asarray(self._units.running(values) * (flow_mw[self._lost.line] >= self.minimum_mw - NOTHING_MW))
+
+    def _room_mw(self, running: FloatArray, flow_mw: FloatArray) -> tuple[FloatArray, FloatArray]:
+        up_mw, down_mw = super()._room_mw(running, flow_mw)
+        return up_mw, np.minimum(down_mw, flow_mw[self._lost.line] - self.minimum_mw).clip(0)
+
+    def _by_room(self, lost_mw: FloatArray, room_mw: tuple[FloatArray, FloatArray]) -> FloatArray:
+        """Return shares in proportion to the part of the largest loss, in either direction, that each unit can bear."""
+        parts = []
+        for sign, own_mw in zip((1, -1), room_mw, strict=True):
+            largest_mw = (self._remains * (sign * lost_mw)[:, None]).max(axis=0, initial=0)
+            parts.append(np.divide(own_mw, largest_mw, out=np.full(len(own_mw), np.inf), where=largest_mw > 0))
+        part = np.minimum(*parts)
+        # A unit that no other loss concerns is itself the only one that can fail, or nothing can fail at present.
+        return np.asarray(np.where(np.isfinite(part), part, room_mw[0] / np.abs(lost_mw).max(initial=NOTHING_MW)))
+
+    def _dearest(self, shares: FloatArray) -> Iterator[FloatArray]:
+        """Yield the shares of the dearest 2, 4, 8 and more units. Units with equal prices stay together."""
+        prices = np.sort(self._units.price_per_mwh[shares > _NO_SHARE * shares.sum()])[::-1]
+        count = 2
+        while count < len(prices):
+            yield shares * (self._units.price_per_mwh >= prices[count - 1]) * (shares >= _SMALL_SHARE * shares.sum())
+            count *= 2
+
+    def _is_secure(
+        self, flow_mw: FloatArray, lost_mw: FloatArray, shares: FloatArray, room_mw: tuple[FloatArray, FloatArray]
+    ) -> bool:
+        if self._missing_mw(lost_mw, shares, room_mw).max(initial=0) > NOTHING_MW:
+            return False
+        overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
+        return bool(overload_mw.max(initial=0) <= NOTHING_MW)
+
+    def _awarded(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
+        """Return the awards of a solution. All running units share the missing room, by the size of their ranges."""
+        shares = np.zeros(len(self._lost.terminals))
+        shares[[*self.awards]] = values[[*self.awards.values()]].clip(0)
+        size_mw = (self._units.highest_mw - self._units.lowest_mw) * self._running(values, flow_mw)
+        for island in self._islands.values():
+            if values[island.missing] > NOTHING_MW and (total_mw := size_mw[island.units].sum()):
+                shares[island.units] += values[island.missing] * size_mw[island.units] / total_mw
+        return shares
+
+    def _add_call(self, loss: int, lost_mw: FloatArray, flow_mw: FloatArray) -> None:
+        number = self._lost.island.item(loss)
+        if number not in self._islands:
+            self._islands[number] = self._new_island(number, np.abs(lost_mw[self._lost.island == number]).max())
+        island = self._islands[number]
+        sign = 1 if lost_mw[loss] > 0 else -1
+        weights = self._lost.weights_of_loss(loss)
+        size_mw = (sign * self._range_of_loss_mw(loss)).max()
+        if (part := abs(lost_mw[loss]) / max(abs(flow_mw[line]) for line, _ in weights)) < _CANCELLED:
+            size_mw = part * max(abs(bound_mw) for line, _ in weights for bound_mw in self._flows.range_mw(line))
+        call = self._calls[loss, sign] = min(max(size_mw, abs(lost_mw[loss])) / island.largest_mw, 1.0)
+        remaining = [(island.total, 1.0), (island.missing, 1.0)]
+        remaining += ((self.awards[unit], -1.0) for unit in island.units if not self._remains[loss, unit])
+        self._program.row([*remaining, *times(-sign / call, self._sum(weights))], low=0)
+
+    def _new_island(self, number: int, largest_mw: float) -> _Island:
+        program = self._program
+        units = np.flatnonzero((self._lost.island_of_responder == number) & self._units.can_run).tolist()
+        for unit in units:
+            self.awards[unit] = program.column(0, np.inf)
+            if self.minimum_mw[unit] > self._units.lowest_mw[unit]:
+                self.at_minimum[unit] = program.column(0, 1)
+                power = self._flows.terms(self._lost.line.item(unit))
+                program.row([*power, (self.at_minimum[unit], -self.minimum_mw.item(unit))], low=0)
+        island = _Island(units, largest_mw, program.column(0, np.inf), self._soft.missing_room(self._number))
+        program.row([(island.total, -1), *((self.awards[unit], 1) for unit in units)], 0, 0)
+        return island
+
+    def _add_room(self) -> None:
+        """Let each unit keep room for the largest call in each direction, if that has grown."""
+        largest = {(number, sign): 0.0 for number in self._islands for sign in (1, -1)}
+        for (loss, sign), call in self._calls.items():
+            key = self._lost.island.item(loss), sign
+            largest[key] = max(largest[key], call)
+        for (number, sign), call in largest.items():
+            island = self._islands[number]
+            if call > island.called[sign]:
+                island.called[sign] = call
+                for unit in island.units:
+                    self._add_room_of(unit, sign, [(self.awards[unit], call)])
+
+    def _add_room_of(self, unit: int, sign: int, called: Terms) -> None:
+        units = self._units
+        lowest_mw = max(units.lowest_mw.item(unit), self.minimum_mw.item(unit))
+        beyond = self._beyond(unit, units.highest_mw.item(unit) if sign > 0 else lowest_mw)
+        if (at_minimum := self.at_minimum.get(unit)) is not None:
+            assert units.on[unit] == ALWAYS_ON, "a committed unit has its minimum in its range"
+            self._program.row([*called, (at_minimum, lowest_mw - units.highest_mw.item(unit))], high=0)
+            if sign < 0:
+                beyond = [*self._flows.terms(self._lost.line.item(unit)), (at_minimum, -lowest_mw)]
+        self._program.row([*called, *times(sign, beyond)], high=0)
+
+    def _add_lines(self, shares: FloatArray, lost_mw: FloatArray, flow_mw: FloatArray, signs: IntArray) -> bool:
+        """Limit each overloaded line under the whole call. If that has not helped, also limit it without a call."""
+        overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
+        for (loss, sign, line), count in self._line_rows.items():
+            if sign == signs[loss] and count > abs(sign):
+                overload_mw[loss, line] = 0
+        pairs = [*worst_overloads(overload_mw)]
+        for loss, line in pairs:
+            sign = signs.item(loss)
+            picked_up: dict[int, Terms] = {}
+            if sign and not self._line_rows[loss, sign, line]:
+                picked_up = {unit: [(award, sign * self._calls[loss, sign])] for unit, award in self.awards.items()}
+            self._line_rows[loss, sign, line] += 1
+            self._add_line(loss, line, picked_up)
+        return bool(pairs)

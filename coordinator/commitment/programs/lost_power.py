@@ -1,0 +1,96 @@
+"""The outages that take power from an island, as arrays with which a program tries many shares quickly.
+
+The formulas are those of `coordinator.market.pickup`. Power is in MW.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import compress
+
+import numpy as np
+
+from coordinator.commitment.model import MILLION
+from coordinator.market.direct.program import limits_w
+from coordinator.market.outages import OutageFactors
+from coordinator.market.pickup import LEAST_SHARE_BITS
+from topology.arrays import FloatArray
+from topology.dc import DcNetwork
+
+
+class LostPower:
+    """A **loss** is an outage in one of the islands from which it takes power. `network` has all other outages.
+
+    `terminals` are those of the units that may respond. Each has its `line` and its `bus`. `remains` is by loss and
+    responder: True if the outage leaves that unit in the island. `low_mw` and `high_mw` are the emergency ratings.
+    """
+
+    def __init__(self, network: DcNetwork) -> None:
+        factors = OutageFactors.of(network)
+        firsts = {
+            joint.name: first
+            for number, joint in enumerate(factors.joints)
+            if joint.infeed and (first := factors.replacement(number)).lost.any()
+        }
+        others = tuple(joint for joint in network.joint_outages if joint.name not in firsts)
+        self.network = replace(network, joint_outages=others)
+        self.terminals = [terminal for terminal in network.terminals if terminal.share != 0]
+        self.is_awarded = any(terminal.share is None for terminal in self.terminals)
+        line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
+        self.bus_of_terminal = {line_of[one.id]: network.from_bus.item(line_of[one.id]) for one in network.terminals}
+        """The bus of each terminal, by its line. The flow on that line is the injection at that bus."""
+        self.line = np.array([line_of[terminal.id] for terminal in self.terminals], dtype=np.int64)
+        self.bus = network.from_bus[self.line]
+        self.island_of_responder = network.components[self.bus]
+        self.low_mw = limits_w(factors.security.flow_min_w) / MILLION
+        self.high_mw = limits_w(factors.security.flow_max_w) / MILLION
+        losses = [(first, island) for first in firsts.values() for island in np.unique(first.island[first.lost != 0])]
+        self.island = np.array([island for _, island in losses], dtype=np.int64)
+        width = max((len(first.failing) for first, _ in losses), default=1)
+        self.failing = np.zeros((len(losses), width), dtype=np.int64)
+        self.lost = np.zeros((len(losses), width))
+        self._factors = np.zeros((len(losses), network.branch_count, width))
+        self._centre_flow = np.zeros((len(losses), network.branch_count))
+        for loss, (first, island) in enumerate(losses):
+            own = slice(len(first.failing))
+            self.failing[loss, own] = first.failing
+            self.lost[loss, own] = first.lost_in(island)
+            self._factors[loss, :, own] = first.factors
+            self._factors[loss, network.components[network.from_bus] != island] = np.nan
+            self._centre_flow[loss] = first.centre_flow
+        injections = np.zeros((network.bus_count, len(self.bus)))
+        injections[self.bus, np.arange(len(self.bus))] = 1
+        self._sent_flow = network.transfer.flows(injections)
+        on_failing = self._sent_flow[self.failing] - np.take_along_axis(self._centre_flow, self.failing, 1)[:, :, None]
+        is_cut_off = np.einsum("km,kmj->kj", self.lost, on_failing) > 0.5
+        self.remains = (self.island[:, None] == self.island_of_responder) & ~is_cut_off
+
+    def lost_mw(self, flow_mw: FloatArray) -> FloatArray:
+        """Return the size of each loss. It is negative if the island loses a withdrawal."""
+        return np.asarray((self.lost * flow_mw[self.failing]).sum(axis=1))
+
+    def levels(self, lost_mw: FloatArray, shares: FloatArray) -> FloatArray:
+        """Return the MW that each unit of a share picks up after each loss, or NaN if nobody picks up."""
+        remaining = self.remains @ shares
+        has_shares = remaining > shares.sum() / (1 << LEAST_SHARE_BITS)
+        return np.asarray(np.divide(lost_mw, remaining, out=np.full(len(lost_mw), np.nan), where=has_shares))
+
+    def overload_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
+        """Return by how much each line exceeds its emergency rating, by loss and line."""
+        in_island = (self.island[:, None] == self.island_of_responder) @ shares
+        sent_mw = flow_mw + levels[:, None] * (self._sent_flow @ shares - in_island[:, None] * self._centre_flow)
+        after_mw = sent_mw + np.einsum("klm,km->kl", self._factors, np.take_along_axis(sent_mw, self.failing, 1))
+        return np.asarray(np.fmax(np.maximum(after_mw - self.high_mw, self.low_mw - after_mw), 0))
+
+    def weights_of_loss(self, loss: int) -> list[tuple[int, float]]:
+        """Return the lines whose flows add up to a loss, each with its weight."""
+        return [*compress(zip(self.failing[loss].tolist(), self.lost[loss].tolist(), strict=True), self.lost[loss])]
+
+    def weights_of_line(self, loss: int, line: int) -> tuple[list[tuple[int, float]], FloatArray]:
+        """Return the flow on a line after a loss: as weights of some flows, and for each MW that a responder adds."""
+        failing = self.failing[loss]
+        factors = self._factors[loss, line]
+        of_flows = [(line, 1.0), *compress(zip(failing.tolist(), factors.tolist(), strict=True), factors)]
+        lines = np.append(line, failing)
+        to_centre = self._sent_flow[lines] - self._centre_flow[loss, lines, None]
+        return of_flows, np.append(1, factors) @ to_centre * self.remains[loss]
