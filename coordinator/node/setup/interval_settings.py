@@ -178,7 +178,10 @@ class IntervalSettings(Strict):
     convention: Convention | None = None
     """The DC model: `admittance`, `matpower` or `pglib`. Without this key, the case has its own."""
     security: OutageList = ()
-    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids.
+
+    The list may also have `units`, `links`, `unit-ID` and `link-ID`. Units must then state their `pickup_share`.
+    """
     monitored: BranchList = ()
     """With `security`, only these branches have limits after an outage. By default, all have."""
     monitored_from_kv: Kilovolts | None = None
