@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from coordinator.day_ahead.books import SHARES_EVENT, DayAhead, DayPlan
 from coordinator.day_ahead.reserve import declared_w
 from coordinator.interval.chain.region import RegionIntervals
@@ -10,7 +12,8 @@ from coordinator.interval.statements.responders import PlannedShare, PlannedShar
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import Context
-from topology.pickup import LARGEST_SHARE
+from topology.grid import Terminal, terminal_site
+from topology.pickup import LARGEST_SHARE, Responder, running_responders
 
 
 def check_shares(region: RegionIntervals, given: DayPlan) -> None:
@@ -35,6 +38,18 @@ def planned_shares(planned: DayPlan, start_s: int, most_w: dict[str, int]) -> tu
             available_w = min(output.min_w, highest_w), highest_w
         units.append(PlannedShare(name, shares[number], available_w))
     return tuple(units)
+
+
+def sold_responders(terminals: Iterable[Terminal], planned: DayPlan, number: int) -> tuple[Responder, ...]:
+    """Return the responders with which the day-ahead market has cleared an interval: the running units, and bids."""
+    outputs = {bid.name: bid.output(number) for bid in planned.models.bids}
+    for unit, plan in zip(planned.assets.units, planned.plan.units, strict=True):
+        if plan.on[number] and (output := unit.output(number)):
+            outputs[unit.name] = output
+    awarded = {terminal_site(name): shares[number] for name, shares in planned.shares}
+    shares = {one.id: awarded.get(one.id, 0) if one.share is None else one.share for one in terminals}
+    ranges_w = {terminal_site(name): (output.min_w, output.max_w) for name, output in outputs.items()}
+    return running_responders(shares, ranges_w, {})
 
 
 def note_shares(context: Context, planned: DayPlan, gate: Interval) -> None:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
+from coordinator.commitment.shares import stated_shares
 from coordinator.commitment.stage import Planned, Say, quiet, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
@@ -235,6 +236,8 @@ class _Coupling:
         sites = {*self._grid.network.site_ids}
         connected = [offer for offer in request.offers[self._number] if offer.bus in sites]
         steps = step_table(connected, self._grid, known.rules)
+        if shares := stated_shares(self._grid.network):
+            agent.use_responders(request.responders(self._number, shares))
         with self._blaming():
             heard = yield agent.commit(interval, steps, replace(known.window, reveals_first=True))
             commitments = self._in_order(heard, {name: one.commit(interval) for name, one in absent})

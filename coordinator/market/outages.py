@@ -11,7 +11,7 @@ Several lines can fail together, and each then has a factor. A unit or a link fa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from copy import copy
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
@@ -511,6 +511,13 @@ class OutageFactors:
         is_chosen = ~is_known & ((rank < _WORST_OUTAGES) | (is_over & is_hopeless))
         chosen = order[is_chosen[order]]
         return line[chosen], outage[chosen], is_over[chosen]
+
+    def limit_after_infeed(self, line: int, failing: Collection[int]) -> OutageLimits | None:
+        """Return the limit of a line after these lines take power from an island, if that outage counts for it."""
+        number = self._number.get(frozenset(failing), -1)
+        if not self._infeed(number) or np.isnan(self.of_joint(number - len(self._susceptance))[1][line, 0]):
+            return None
+        return self._limits_of(np.array([line]), np.array([number]))
 
     def _limits_of(self, line: IntArray, outage: IntArray) -> OutageLimits:
         single = outage < len(self._susceptance)

@@ -11,6 +11,7 @@ from coordinator.commitment.bands import held_intervals, tight_intervals
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets
 from coordinator.commitment.programs.feasibility import is_possible
+from coordinator.commitment.shares import stated_shares
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models, PlanPrices, names_of
 from coordinator.day_ahead.day_grids import DayGrids
@@ -360,8 +361,14 @@ class DayInPlanning:
         priced = planned.priced and only_registered(planned.priced, self._registered, self._selling)
         reserve_w = tuple(outcome.day.reserve_w)
         plan = DayPlan(day, self._assets, planned.plan, reserve_w, priced, outcome.expects_trade, planned.sharing)
-        plan = replace(plan, feeders=self._planned_feeders())
+        plan = replace(plan, feeders=self._planned_feeders(), shares=self._planned_shares())
         return replace(plan, plan_prices=self._plan_prices(outcome)) if self._takes_prices else plan
+
+    def _planned_shares(self) -> tuple[tuple[str, tuple[int, ...]], ...]:
+        """Return the stated shares of the planned units. The market then knows the room that their offers hide."""
+        stated = stated_shares(self._known.grid.network)
+        sites = ((unit.name, self._site_of[unit.name]) for unit in self._assets.units)
+        return tuple((name, (stated[site],) * self._assets.count) for name, site in sorted(sites) if site in stated)
 
     def _planned_feeders(self) -> tuple[str, ...]:
         return tuple(feeder.name for feeder in self._feeders if feeder.has_any(self._selling))

@@ -42,6 +42,7 @@ from topology.dc import DcNetwork, Feeder
 from topology.grid import LOAD_SITE, Case, Grid, load_site, real_bus
 from topology.load_sites import with_load_sites
 from topology.plausibility import warnings_with_commitment
+from topology.terminals import with_terminals_of
 from topology.varying import FEEDER_SERIES, QUANTITIES, Emissions, Values, varied_grid
 
 _ELSEWHERE = "(elsewhere)"
@@ -326,7 +327,7 @@ def _market(
     levels: Mapping[str, int],
     feeder_of: Mapping[str, BiddingFeeder],
 ) -> ScenarioMarket:
-    case = _with_load_sites(lines.case, sites)
+    case = _with_load_sites(with_terminals_of(lines.case, known.grid.network.terminals), sites)
     # Only a feeder itself can bring its units into a plan.
     feeder_names = {bus: feeder.name for bus, feeder in feeder_of.items()}
     case = with_unplanned_feeders(case, feeder_names, feeder_names.values())

@@ -239,7 +239,7 @@ def test_the_certificate_refuses_a_clearing_for_other_shares():
     found = coupled(checked_session(market), market, SHARES)
     hydro, gas = sorted(found.problem.network.shares.responders, reverse=True)
     other = found.problem.network.with_shares(shares_of([hydro, gas._replace(share=hydro.share)], RULES))
-    with pytest.raises(CertificateError, match="its factor is 0.5"):
+    with pytest.raises(CertificateError, match=r"its factor is 0\.5"):
         verify(replace(found.problem, network=other), found.clearing)
 
 
