@@ -987,6 +987,18 @@ OPTIONAL_TABLES = (
         ),
     ),
     Table(
+        "pickup_shares",
+        "interval and unit that picks up lost power, if `security` has units or links and the folder has all regions",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            Column("share", _REAL, "", "its share in the pick-up; the shares of an interval sum to 1"),
+            Column("min_mw", _REAL, "MW", "the lowest power that it may have after an outage"),
+            Column("max_mw", _REAL, "MW", "the highest power that it may have after an outage"),
+        ),
+    ),
+    Table(
         "taps",
         "interval and tap changer in a feeder, with the key `voltage`",
         (_INTERVAL, _REGION, _BRANCH[0], Column("position", _REAL, "", "the position that the schedule states")),

@@ -252,6 +252,5 @@ def _traded(cleared: ClearedInterval, is_chosen: BoolArray) -> list[int]:
         return []
     active = cleared.site[(cleared.power_w != 0) | (cleared.offers.fixed_w != 0)]
     is_traded = np.isin(network.components, network.components[active[active < network.bus_count]])
-    added = network.bus_ids[network.real_bus_count :]
-    is_traded[network.real_bus_count :] &= np.array([name != real_bus(name) for name in added], dtype=np.bool_)
+    is_traded &= [network.real_id[name] == name or name != real_bus(name) for name in network.bus_ids]
     return [bus for bus in np.flatnonzero(is_chosen & is_traded).tolist() if network.carriers[bus] != INSIDE]

@@ -68,7 +68,7 @@ from gridaccord_base.grouping import grouped
 from topology.ac.feeder_flow import ONE_PU
 from topology.arrays import FloatArray, to_whole
 from topology.dc import Control, DcNetwork
-from topology.grid import ELECTRICITY, INSIDE, LOAD_SITE
+from topology.grid import ELECTRICITY, INSIDE, LOAD_SITE, TERMINAL
 from topology.regions import tie_name
 from topology.units import W_PER_MW
 
@@ -162,6 +162,7 @@ def _rows_of_grid(record: RunRecord, costs: Costs | None, identities: Identities
             yield "prices", (row for row in prices if row[1] not in silent)
             yield "flows", (row for row in _flow_rows(then, outcome) if row[4] not in silent)
             yield "tie_lines", _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
+            yield "pickup_shares", _share_rows(then, outcome)
     if folder.is_apart:
         yield from own_rows(folder, record.hub, of_hub, identities, {feeder.name for feeder in record.feeders})
         yield from own_feeder_rows(record, identities)
@@ -232,6 +233,15 @@ def _dispatch_rows(
             # The released column also has the stores that are named like units. Their bids are no cost.
             earned = price * _mw(row.power_w)
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
+
+
+def _share_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    total = sum(responder.share for responder in outcome.shares.responders)
+    for responder in outcome.shares.responders:
+        region = record.regions[record.study.grid.region_of_bus[record.study.site(responder.terminal)]]
+        resource = responder.terminal.removesuffix(TERMINAL)
+        range_mw = _mw(responder.lowest_w), _mw(responder.highest_w)
+        yield (_start_ms(outcome.interval), region.name, resource, responder.share / total, *range_mw)
 
 
 def _feeder_rows(record: RunRecord) -> TableParts:
