@@ -546,8 +546,9 @@ class OutageFactors:
         They include the worst outages of each line, and all that overload a `watched` line.
         """
         low_w, high_w = self.security.flow_min_w - tolerance_w, self.security.flow_max_w + tolerance_w
-        fall_w = low_w * (1 - margin) - flow_w
-        rise_w = high_w * (1 - margin) - flow_w
+        # The margin lies inside the range, also if a responder's minimum is above 0.
+        fall_w = low_w * (1 + margin * np.sign(low_w)) - flow_w
+        rise_w = high_w * (1 - margin * np.sign(high_w)) - flow_w
         is_watched = np.zeros(len(flow_w), dtype=np.bool_)
         is_watched[watched] = True
         tie_w = abs(tolerance_w) + 1
