@@ -54,8 +54,8 @@ def pandapower_flows_mw(lines: pd.DataFrame, injection_mw: pd.Series) -> pd.Seri
 
 def _ends(lines: pd.DataFrame, buses: pd.Index) -> np.ndarray:
     """Return a column for each line, with 1 at the bus that its flow leaves and -1 at the other."""
-    names = buses.to_numpy()[:, None]
-    return (names == lines.from_bus.to_numpy()).astype(float) - (names == lines.to_bus.to_numpy())
+    each = np.eye(len(buses))
+    return each[:, buses.get_indexer(lines.from_bus)] - each[:, buses.get_indexer(lines.to_bus)]
 
 
 class Grid:
@@ -67,7 +67,10 @@ class Grid:
         self.units = self._table("units")
         self.links = self._table("links")
         lines = pd.concat(table for name in ("branches", "tie_lines") if len(table := self._table(name)))
-        self.lines = lines.assign(susceptance=lines.reactance_pu / (lines.resistance_pu**2 + lines.reactance_pu**2))
+        susceptance = lines.reactance_pu / (lines.resistance_pu**2 + lines.reactance_pu**2)
+        self.lines = lines[["from_bus", "to_bus", "rating_c_mw"]].assign(susceptance=susceptance)
+        self.after_line = {line: self._without(line) for line in self.lines.index}
+        """The lines and the buses that stay in operation after the outage of each line."""
 
     def _table(self, name: str) -> pd.DataFrame:
         if not (file := self._folder / f"{name}.csv").exists():
@@ -79,12 +82,13 @@ class Grid:
         rows = rows[(rows.element == "available") & (pd.to_datetime(rows.time, utc=True) == time)]
         return self.units.max_mw.clip(upper=rows.set_index("id").value_mw.astype(float).reindex(self.units.index))
 
-    def supplied_buses(self, lines: pd.DataFrame) -> pd.Index:
-        """Return the part with the most demand."""
+    def _without(self, line: str) -> tuple[pd.DataFrame, pd.Index]:
+        lines = self.lines.drop(line)
         buses = self.demand_mw.index
         ends = buses.get_indexer(lines.from_bus), buses.get_indexer(lines.to_bus)
         part = connected_components(coo_array((np.ones(len(lines)), ends), (len(buses),) * 2), directed=False)[1]
-        return buses[part == self.demand_mw.groupby(part).sum().idxmax()]
+        has_most_demand = part == np.bincount(part, self.demand_mw).argmax()
+        return lines[has_most_demand[ends[0]]], buses[has_most_demand]
 
 
 def excess_after_outages(grid: Grid, result: Result, power_flow: PowerFlow = numpy_flows_mw) -> pd.DataFrame:
@@ -99,47 +103,45 @@ def excess_after_outages(grid: Grid, result: Result, power_flow: PowerFlow = num
 def _excess(grid: Grid, result: Result, time: pd.Timestamp, power_flow: PowerFlow) -> Iterator[tuple]:
     units = grid.units
     buses = grid.demand_mw.index
-    power_mw = result.dispatch_mw.loc[time].reindex(units.index, fill_value=0.0)
-    shares = result.shares.loc[time].reindex(units.index, fill_value=0.0)
+    unit_bus = buses.get_indexer(units.bus)
+    power_mw = result.dispatch_mw.loc[time].reindex(units.index, fill_value=0.0).to_numpy()
+    shares = result.shares.loc[time].reindex(units.index, fill_value=0.0).to_numpy()
     flows_mw = result.flows_mw.loc[time]
-    highest_mw = grid.highest_mw(time)
+    lowest_mw = units.min_mw.to_numpy()
+    highest_mw = grid.highest_mw(time).to_numpy()
     # The injections that give these flows include the losses, which stay as they are.
-    intact_mw = pd.Series(_ends(grid.lines, buses) @ flows_mw[grid.lines.index].to_numpy(), buses)
-    assert np.allclose(power_flow(grid.lines, intact_mw), flows_mw[grid.lines.index], atol=0.01)
+    intact_mw = _ends(grid.lines, buses) @ flows_mw[grid.lines.index].to_numpy()
+    assert np.allclose(power_flow(grid.lines, pd.Series(intact_mw, buses)), flows_mw[grid.lines.index], atol=0.01)
 
-    def after(lines: pd.DataFrame, injection_mw: pd.Series, remains: pd.Series) -> tuple[float, float]:
-        responders = shares[remains & (shares > 0)]
-        parts_mw = -injection_mw.sum() * responders / responders.sum()
-        picked_up_mw = parts_mw.groupby(units.bus).sum().reindex(injection_mw.index, fill_value=0.0)
-        assert abs(injection_mw.sum() + parts_mw.sum()) < 1e-3, "a responder remains"
-        overload_mw = power_flow(lines, injection_mw + picked_up_mw).abs() - lines.rating_c_mw
-        after_mw = (power_mw + parts_mw).dropna()
-        return overload_mw.max(), pd.concat([after_mw - highest_mw, units.min_mw - after_mw]).max()
+    def after(lines: pd.DataFrame, supplied: pd.Index, lost_mw: np.ndarray, remains: np.ndarray) -> tuple[float, float]:
+        responds = remains & (shares > 0)
+        parts_mw = lost_mw.sum() * shares[responds] / shares[responds].sum()
+        injection_mw = intact_mw - lost_mw + np.bincount(unit_bus[responds], parts_mw, len(buses))
+        flow_mw = power_flow(lines, pd.Series(injection_mw[buses.get_indexer(supplied)], supplied)).to_numpy()
+        after_mw = power_mw[responds] + parts_mw
+        beyond_mw = np.maximum(after_mw - highest_mw[responds], lowest_mw[responds] - after_mw)
+        return (np.abs(flow_mw) - lines.rating_c_mw.to_numpy()).max(), beyond_mw.max()
 
-    def less(injected_mw: dict[str, float]) -> pd.Series:
-        return intact_mw.sub(pd.Series(injected_mw), fill_value=0.0)
-
-    everybody = pd.Series(data=True, index=units.index)
-    for unit in units.index[power_mw != 0]:
-        yield f"unit-{unit}", *after(grid.lines, less({units.bus[unit]: power_mw[unit]}), units.index != unit)
-    for link in grid.links.itertuples():
-        injected_mw = {link.from_bus: -flows_mw[link.Index], link.to_bus: flows_mw[link.Index]}
-        yield f"link-{link.Index}", *after(grid.lines, less(injected_mw), everybody)
-    for line in grid.lines.index:
-        lines = grid.lines.drop(line)
-        supplied = grid.supplied_buses(lines)
-        remains = units.bus.isin(supplied)
-        if len(supplied) == len(buses) or not remains.all():
-            yield line, *after(lines[lines.from_bus.isin(supplied)], intact_mw[supplied], remains)
+    for place in np.flatnonzero(power_mw):
+        lost_mw = power_mw[place] * (np.arange(len(buses)) == unit_bus[place])
+        yield f"unit-{units.index[place]}", *after(grid.lines, buses, lost_mw, np.arange(len(units)) != place)
+    for link in grid.links.index:
+        lost_mw = -flows_mw[link] * _ends(grid.links.loc[[link]], buses)[:, 0]
+        yield f"link-{link}", *after(grid.lines, buses, lost_mw, shares > 0)
+    for line, (lines, supplied) in grid.after_line.items():
+        is_cut_off = supplied.get_indexer(buses) < 0
+        if is_cut_off[unit_bus].any() or not is_cut_off.any():
+            yield line, *after(lines, supplied, intact_mw * is_cut_off, ~is_cut_off[unit_bus])
 
 
 def result_of_run(folder: Path) -> Result:
     def table(name: str, element: str, column: str) -> pd.DataFrame:
         rows = pd.read_parquet(folder / "tables" / f"{name}.parquet")
-        return rows.pivot_table(column, "interval", element, "sum", fill_value=0.0)
+        by_element = rows.pivot_table(column, "interval", element, "sum", fill_value=0.0)
+        return by_element.rename(columns=lambda name: name.removeprefix("unit-"))
 
-    dispatch_mw = table("dispatch", "resource", "power_mw").rename(columns=lambda name: name.removeprefix("unit-"))
-    return Result(dispatch_mw, table("flows", "branch", "flow_mw"), table("pickup_shares", "unit", "share"))
+    dispatch_mw = table("dispatch", "resource", "power_mw")
+    return Result(dispatch_mw, table("flows", "branch", "flow_mw"), table("pickup_shares", "resource", "share"))
 
 
 if __name__ == "__main__":

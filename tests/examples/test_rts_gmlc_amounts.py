@@ -11,6 +11,7 @@ import yaml
 
 import gridaccord as ga
 from gridaccord.scenario.day_ahead import planning
+from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
 from tests.examples.rts import flows_after_outages_mw, lines_of, optimum, read
 from tests.examples.support import EXAMPLES, proves, simulated, table, text_of
 
@@ -78,13 +79,22 @@ def test_the_evening_costs_little_more_than_its_bound() -> None:
     assert "prices-without-ramps" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
+def assert_survives_each_outage(result: Result) -> None:
+    excess = excess_after_outages(Grid(EXAMPLES / "rts_gmlc" / JANUARY), result)
+    assert (excess.groupby("interval").size() > 120 + 20).all(), "each line and each running unit fails"
+    assert excess[["line_mw", "responder_mw"]].max(axis=None) < 1e-3
+
+
 @pytest.mark.filterwarnings("ignore::gridaccord.DiagnosticWarning")
 def test_a_feeder_with_voltages_leaves_the_bound_of_the_evening_true(monkeypatch) -> None:
     """The cheapest known plan costs 278,045."""
     stages = []
     plan_day = planning.plan_day
     monkeypatch.setattr(planning, "plan_day", lambda *arguments: stages.append(plan_day(*arguments)) or stages[-1])
-    cost = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml").simulate().totals["production_cost"]
+    result = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml").simulate()
+    assert_survives_each_outage(Result(result.dispatch, result.flows, result.pickup_shares))
+    assert (result.security.verdict, result.totals["shed_mwh"]) == ("secure", 0)
+    cost = result.totals["production_cost"]
     turn = stages[-1].planned["ash"].turn
     assert turn.cost_micro / 1e6 == pytest.approx(cost, rel=2e-4)
     assert 0.995 * cost < turn.bound_micro / 1e6 <= 278_045
@@ -124,6 +134,7 @@ def test_a_household_buys_the_sun_of_a_roof_in_another_area(tmp_path: Path) -> N
     keys = {"intervals": 1, "commitment": False, "committee": 1, "cluster": {"network": "simulated"}}
     run = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml", **keys).run(output=tmp_path / "run")
     assert run.verified
+    assert_survives_each_outage(result_of_run(run.folder))
     bills = table(run.folder, "bills").set_index("resource")
     roof = bills.loc["load-ash-001"]
     (payment,) = table(run.folder, "contracts").itertuples()

@@ -5,7 +5,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.runs.results.checks import security
-from tests.examples.lost_power import Grid, Result, excess_after_outages
+from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.support import gridaccord
 from tests.support.run_records import read_run
@@ -96,6 +96,8 @@ def test_the_ledgers_of_a_run_give_the_same_check_with_and_without_its_case(tmp_
     keys = {"organizations": 1, "devices": {"meters": 8, "flexible_share": 0}, "intervals": 1}
     run = ga.Study(case, security=EVERYTHING, **keys).run(output=tmp_path / "run", in_process=True)
     assert (run.verified, run.security.verdict, run.warnings) == (True, "secure", ())
+    excess = excess_after_outages(Grid(case), result_of_run(run.folder))
+    assert excess[["line_mw", "responder_mw"]].max(axis=None) == pytest.approx(0, abs=1e-3)
     assert run.security.summary == simulated(case).security.summary
     monkeypatch.setattr(security, "trusted_market", lambda _: None)
     record = read_run(run.folder)
