@@ -9,6 +9,7 @@ Lines and units that the folder of the case lacks, such as those of added feeder
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -80,7 +81,7 @@ class Grid:
     def highest_mw(self, time: pd.Timestamp) -> pd.Series:
         rows = self._table("series").reset_index()
         rows = rows[(rows.element == "available") & (pd.to_datetime(rows.time, utc=True) == time)]
-        return self.units.max_mw.clip(upper=rows.set_index("id").value_mw.astype(float).reindex(self.units.index))
+        return np.fmin(self.units.max_mw, rows.set_index("id").value_mw.astype(float).reindex(self.units.index))
 
     def _without(self, line: str) -> tuple[pd.DataFrame, pd.Index]:
         lines = self.lines.drop(line)
@@ -141,10 +142,14 @@ def result_of_run(folder: Path) -> Result:
         return by_element.rename(columns=lambda name: name.removeprefix("unit-"))
 
     dispatch_mw = table("dispatch", "resource", "power_mw")
-    return Result(dispatch_mw, table("flows", "branch", "flow_mw"), table("pickup_shares", "resource", "share"))
+    flows_mw = table("flows", "branch", "flow_mw")
+    if (folder / "tables/links.parquet").exists():
+        flows_mw = flows_mw.join(table("links", "link", "flow_mw"))
+    return Result(dispatch_mw, flows_mw, table("pickup_shares", "resource", "share"))
 
 
 if __name__ == "__main__":
+    logging.getLogger("pandapower").setLevel(logging.ERROR)
     case, run = map(Path, sys.argv[1:])
     excess = excess_after_outages(Grid(case), result_of_run(run), pandapower_flows_mw)
     print(excess.groupby("interval").agg({"outage": "count", "line_mw": "max", "responder_mw": "max"}))
