@@ -3,8 +3,8 @@
 A responder's part depends on the ratios of all shares, which is not linear. So each unit gets an **award** r in MW, and
 a loss makes a **call** on the fixed part c = min(1, its possible size / the largest loss) of each award:
 
-    power[j] + c * r[j] <= highest[j] * on[j]
-    loss <= c * (sum of the awards that remain + missing room)
+    power[j] + c * r[j] <= highest[j] * on[j] + missing room[j]
+    loss <= c * sum of the awards that remain
     |flow after the centre has replaced the loss + c * sum of r[j] * factor[j]| <= emergency rating
 
 A negative loss calls downwards in the same way. With the awards as shares, each unit picks up at most its call, and the
@@ -37,19 +37,26 @@ _SMALL_SHARE = 1e-3
 _NO_SHARE = 1e-6
 _AMPLE = 2
 """Some units have ample room if they could replace this multiple of each loss."""
+_NOBODY = 2.01
+"""An award that nobody takes costs more than one that lacks room in both directions."""
 _CANCELLED = 0.5
 """A loss is only the difference of two flows if it is below this share of them, as for a link with losses."""
 
 
 @dataclass
 class _Island:
-    """The columns of an island: the sum of its awards, and its missing room. `called` has the largest c by sign."""
+    """The columns of an island: the sum of its awards, and the awards that nobody takes.
+
+    `called` has the largest c by sign. Only an island that `is_short` has columns for the missing room of each unit.
+    """
 
     units: list[int]
     largest_mw: float
     total: int
     missing: int
     called: dict[int, float] = field(default_factory=lambda: {1: 0.0, -1: 0.0})
+    room_rows: list[int] = field(default_factory=list)
+    is_short: bool = False
 
 
 class AwardRows(PickupRows):
@@ -80,7 +87,7 @@ class AwardRows(PickupRows):
             if self._is_secure(flow_mw, _AMPLE * lost_mw, dearest, room_mw):
                 return dearest
         if not self._is_secure(flow_mw, lost_mw, shares, room_mw):
-            shares = self._awarded(values, flow_mw)
+            shares = self._awarded(values)
         in_island = np.bincount(self._lost.island_of_responder, shares)[self._lost.island_of_responder]
         large = shares * (shares >= _SMALL_SHARE * in_island)
         return (
@@ -100,7 +107,11 @@ class AwardRows(PickupRows):
         if len(self._calls) > count:
             self._add_room()
             return True
-        return self._add_lines(self._awarded(values, flow_mw), lost_mw, flow_mw, signs)
+        if short := [one for one in self._islands.values() if values[one.missing] > NOTHING_MW and not one.is_short]:
+            for island in short:
+                self._allow_missing_room(island)
+            return True
+        return self._add_lines(self._awarded(values), lost_mw, flow_mw, signs)
 
     def _running(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
         return np.asarray(self._units.running(values) * (flow_mw[self._lost.line] >= self.minimum_mw - NOTHING_MW))
@@ -135,15 +146,10 @@ class AwardRows(PickupRows):
         overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
         return bool(overload_mw.max(initial=0) <= NOTHING_MW)
 
-    def _awarded(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
-        """Return the awards of a solution. All running units share the missing room, by the size of their ranges."""
-        shares = np.zeros(len(self._lost.terminals))
-        shares[[*self.awards]] = values[[*self.awards.values()]].clip(0)
-        size_mw = (self._units.highest_mw - self._units.lowest_mw) * self._running(values, flow_mw)
-        for island in self._islands.values():
-            if values[island.missing] > NOTHING_MW and (total_mw := size_mw[island.units].sum()):
-                shares[island.units] += values[island.missing] * size_mw[island.units] / total_mw
-        return shares
+    def _awarded(self, values: FloatArray) -> FloatArray:
+        awards_mw = np.zeros(len(self._lost.terminals))
+        awards_mw[[*self.awards]] = values[[*self.awards.values()]].clip(0)
+        return awards_mw
 
     def _add_call(self, loss: int, lost_mw: FloatArray, flow_mw: FloatArray) -> None:
         number = self._lost.island.item(loss)
@@ -169,9 +175,20 @@ class AwardRows(PickupRows):
                 self.at_minimum[unit] = program.column(0, 1)
                 power = self._flows.terms(self._lost.line.item(unit))
                 program.row([*power, (self.at_minimum[unit], -self.minimum_mw.item(unit))], low=0)
-        island = _Island(units, largest_mw, program.column(0, np.inf), self._soft.missing_room(self._number))
+        island = _Island(units, largest_mw, program.column(0, np.inf), self._soft.missing_room(self._number, _NOBODY))
         program.row([(island.total, -1), *((self.awards[unit], 1) for unit in units)], 0, 0)
         return island
+
+    def _allow_missing_room(self, island: _Island) -> None:
+        """Let the running units of an island take awards beyond their room. Few days need these further columns."""
+        self._program.release(island.room_rows)
+        island.is_short = True
+        island.called = {1: 0.0, -1: 0.0}
+        most_mw = max(np.abs(self._range_of_loss_mw(loss)).max() for loss, _ in self._calls)
+        for unit in island.units:
+            if (on := self.at_minimum.get(unit, self._units.on.item(unit))) != ALWAYS_ON:
+                self._program.row([(self.awards[unit], 1), (on, -max(most_mw, island.largest_mw))], high=0)
+        self._add_room()
 
     def _add_room(self) -> None:
         """Let each unit keep room for the largest call in each direction, if that has grown."""
@@ -184,18 +201,21 @@ class AwardRows(PickupRows):
             if call > island.called[sign]:
                 island.called[sign] = call
                 for unit in island.units:
-                    self._add_room_of(unit, sign, [(self.awards[unit], call)])
+                    called = [(self.awards[unit], call)]
+                    if island.is_short:
+                        called.append((self._soft.missing_room(self._number), -1))
+                    island.room_rows += self._add_room_of(unit, sign, called)
 
-    def _add_room_of(self, unit: int, sign: int, called: Terms) -> None:
+    def _add_room_of(self, unit: int, sign: int, called: Terms) -> Iterator[int]:
         units = self._units
         lowest_mw = max(units.lowest_mw.item(unit), self.minimum_mw.item(unit))
         beyond = self._beyond(unit, units.highest_mw.item(unit) if sign > 0 else lowest_mw)
         if (at_minimum := self.at_minimum.get(unit)) is not None:
             assert units.on[unit] == ALWAYS_ON, "a committed unit has its minimum in its range"
-            self._program.row([*called, (at_minimum, lowest_mw - units.highest_mw.item(unit))], high=0)
+            yield self._program.row([*called, (at_minimum, lowest_mw - units.highest_mw.item(unit))], high=0)
             if sign < 0:
                 beyond = [*self._flows.terms(self._lost.line.item(unit)), (at_minimum, -lowest_mw)]
-        self._program.row([*called, *times(sign, beyond)], high=0)
+        yield self._program.row([*called, *times(sign, beyond)], high=0)
 
     def _add_lines(self, shares: FloatArray, lost_mw: FloatArray, flow_mw: FloatArray, signs: IntArray) -> bool:
         """Limit each overloaded line under the whole call. If that has not helped, also limit it without a call."""

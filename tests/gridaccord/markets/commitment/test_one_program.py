@@ -58,6 +58,23 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("shares", ["stated shares", "awarded shares"])
+@pytest.mark.parametrize("seed", range(2000, 2200))
+def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed, shares):
+    features, market = draw_market(seed, wider=[shares, "three regions"][: 1 + (seed % 3 == 0)])
+    assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("seed", range(2200, 2230))
+def test_three_regions_survive_lost_units_and_links_on_chains(seed, tmp_path):
+    shares = "stated shares" if seed % 3 else "awarded shares"
+    features, market = draw_market(seed, on_chains=True, wider=[shares, "three regions"])
+    key = "day_ahead" if seed % 4 < 2 else "commitment"
+    assert_law(market, stages_on_chains(market, tmp_path / "run", key), features)
+
+
 def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery():
     """Real time needs 77 W less of lignite than was sold."""
     features, market = draw_market(1019, wider=["feeder"])

@@ -51,7 +51,6 @@ KEYS = {
     Option.GROUPS: {"groups": 2},
     Option.BID_IN_PARENT: {"case": ROOT / "examples/village/grid", "bid_in_parent": ["village"]},
     Option.SECURITY: {"security": "n-1"},
-    Option.LOST_INFEED: {"security": ["units"]},
     Option.MONITORED: {"monitored": ["de"]},
     Option.MONITORED_FROM_KV: {"monitored_from_kv": 0},
     Option.EMERGENCY_FACTOR: {"emergency_factor": 1},
@@ -99,7 +98,7 @@ ONLY_ON_CHAINS = {
     Option.TIE_METERS,
     Option.CHANGING_GRID,
 }
-NEVER_ON_CHAINS = {Option.OTHER_PRICING, Option.PAY_AS_BID, Option.PLAN, Option.LOST_INFEED}
+NEVER_ON_CHAINS = {Option.OTHER_PRICING, Option.PAY_AS_BID, Option.PLAN}
 
 
 def pairs(is_possible):

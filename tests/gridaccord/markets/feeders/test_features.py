@@ -110,7 +110,6 @@ def test_a_sweep_compares_the_feeders_with_the_central_optimum():
     [
         ({"pricing": "zonal"}, {}, "`pricing: zonal`"),
         ({}, {"pricing": "pay-as-bid"}, "`pricing: pay-as-bid`"),
-        ({"security": ["units"]}, {}, "`security` against outages that take power"),
     ],
 )
 def test_what_cannot_work_is_refused_by_name(keys, arguments, text):

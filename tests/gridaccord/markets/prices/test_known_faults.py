@@ -39,34 +39,6 @@ def test_a_vehicle_that_fits_or_plans_sets_no_such_price(keys):
     assert "price-of-unplanned-charging" not in codes_of(result.diagnostics)
 
 
-def secured(demand_mw, **keys):
-    """Only 200 MW of gas can replace coal, so oil serves all further demand."""
-    units = {
-        "coal": ("a", "coal", 0, 400, 0, 10),
-        "gas": ("a", "gas", 0, 200, 0, 30),
-        "oil": ("b", "oil", 0, 500, 0, 80),
-    }
-    market = market_of(AREAS, units, {"demand:a": [demand_mw] * 2}, {"line": ("a", "b", 0.1, 1000)})
-    market = market.with_tables(units=market.tables["units"].assign(pickup_share=[1, 1, 0]))
-    return market.with_keys(security="units", **RIGID, **keys).study()
-
-
-@pytest.mark.parametrize("coupled", [False, True])
-def test_headroom_that_only_real_time_prices_is_named(coupled):
-    result = secured(300, day_ahead=True).simulate(coupled=coupled)
-    assert [result.day_ahead_prices["a"].max(), result.prices["a"].max()] == pytest.approx([10, 80])
-    warning = raised("headroom-not-in-day-ahead-price", result.diagnostics)
-    assert warning.subjects == ("unit-coal",)
-    assert "70 per MWh" in warning
-
-
-@pytest.mark.parametrize(("demand_mw", "stage", "price"), [(190, "day_ahead", 10), (300, "commitment", 80)])
-def test_headroom_that_is_free_or_in_the_only_price_is_not_named(demand_mw, stage, price):
-    result = secured(demand_mw, **{stage: True}).simulate()
-    assert result.prices["a"].max() == pytest.approx(price)
-    assert "headroom-not-in-day-ahead-price" not in codes_of(result.diagnostics)
-
-
 def test_a_feeder_that_bids_changes_who_is_shed_but_no_price_or_cost():
     """The parent sheds by net demand, which is 100 MW at a and 50 MW at b."""
     units = {"coal": ("a", "coal", 0, 50, 0, 20), "sun": ("b", "solar", 0, 50, 0, 0)}

@@ -49,7 +49,7 @@ def without_and_with_rows(seed, mode, emergency_factor, *, losses):
 
 def without_own_lmp(figures):
     assert any(key[0] == "own_lmp" for key in figures)
-    return {key: values for key, values in figures.items() if key[0] != "own_lmp"}
+    return {key: values for key, values in figures.items() if key[0] not in ("own_lmp", "share")}
 
 
 @pytest.mark.heavy(keep=["7-plain-False"])
@@ -116,7 +116,7 @@ def columns_of(result):
     return {
         name: [column for column in frame if "after the outage" not in column]
         for name, frame in frames.items()
-        if isinstance(frame, pd.DataFrame) and name != "own_lmp"
+        if isinstance(frame, pd.DataFrame) and name not in ("own_lmp", "pickup_shares")
     }
 
 

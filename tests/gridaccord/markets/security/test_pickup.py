@@ -3,7 +3,6 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.simulation import pickup_bound
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS, store_market
@@ -55,10 +54,10 @@ def test_solar_power_picks_up_nothing_at_night(studied):
     costs = CITY["cost_polynomials"] + "\nsolar,0,0"
     night = "time,available:solar\n2030-01-01T00:00:00Z,0"
     result = studied({"units": KINDS + units, "cost_polynomials": costs, "series": night})
-    assert result.totals["shed_mwh"] == pytest.approx(40)
-    # Gas picks up a seventh of coal, and must then be full.
-    assert city_mw(result) == pytest.approx([300, 70, 90], abs=0.01)
-    assert "local-pickup-optimum" not in codes_of(result)
+    assert result.totals["shed_mwh"] == 0
+    assert city_mw(result) == pytest.approx([300, 200, 0], abs=0.01)
+    assert result.pickup_shares.iloc[0].to_dict() == pytest.approx({"hydro": 60 / 200, "gas": 140 / 200})
+    assert "40 MW" in raised("missing-pickup", result.diagnostics)
 
 
 @pytest.mark.parametrize("stages", STAGES, ids=str)
@@ -71,28 +70,36 @@ def test_a_full_wind_farm_cannot_overload_its_cable(studied, stages):
     }
     result = studied(tables, "unit-nuclear", **stages)
     assert result.totals["production_cost"] == pytest.approx(500 * 10 + 100 * 60)
-    assert "plan-with-fixed-pickup" not in codes_of(result)
 
 
-def test_a_unit_picks_up_only_from_its_minimum_on(studied):
-    """Without gas, the line would carry 500 MW. Gas gets its own cost, and the city pays that of coal."""
-    result = studied(
-        {"units": UNITS + "hydro,north,0,900,1\ncoal,south,0,200,0\ngas,south,100,300,3"}, minimums="relaxed"
-    )
+def test_a_unit_gets_an_award_only_from_its_minimum_on(studied):
+    """Without gas, the line would carry 500 MW. So gas is held at its minimum, and the city pays the cost of coal."""
+    result = studied({"units": UNITS + "hydro,north,0,900,\ncoal,south,0,200,\ngas,south,100,300,"}, minimums="relaxed")
     assert city_mw(result) == pytest.approx([300, 100, 100])
     assert result.lmp["south"].tolist() == pytest.approx([20])
-    assert result.own_lmp["unit-gas"].tolist() == pytest.approx([60])
-    assert result.profits["gas"].tolist() == pytest.approx([0], abs=0.01)
-    assert "local-pickup-optimum" not in codes_of(result)
+    assert result.security.verdict == "secure"
 
 
-def test_the_others_take_over_from_a_unit_at_its_limit(tmp_path):
-    """Gas makes 50 MW, and can add 10. So the line carries 550 - 60 MW, and overloads are cheap."""
-    tables = {"units": CITY["units"].replace("400", "60"), "buses": CITY["buses"].replace("500", "550")}
-    tables["cost_polynomials"] = CITY["cost_polynomials"].replace("60", "25")
-    found = cleared(written(tmp_path / "city", CITY | tables), "unit-coal", "--violation-price", "100")
-    assert [(row["flow_mw"], row["limit_mw"]) for row in found["outages"]] == [pytest.approx((490, 360))]
-    assert found["objective"] == pytest.approx(300 * 10 + 200 * 20 + 50 * 25 + 130 * 100)
+def test_a_unit_below_its_minimum_is_not_held_if_others_have_room(studied):
+    """Gas sets the price with 40 MW, and hydro has the room to replace coal."""
+    units = UNITS + "hydro,north,0,900,\ncoal,south,0,160,\ngas,south,100,300,"
+    result = studied({"units": units, "branches": LINES + "line,north,south,0,0.1,300,460"}, minimums="relaxed")
+    assert city_mw(result) == pytest.approx([300, 160, 40])
+    assert "gas" not in result.pickup_shares
+
+
+def test_a_responder_lacks_room_although_others_have_some(studied):
+    """Gas picks up a quarter of coal, and has 40 MW. So coal makes 160 MW."""
+    result = studied(
+        AMPLE_LINE
+        | {
+            "units": UNITS + "hydro,north,0,340,0\ncoal,south,0,200,0\ngas,south,0,40,1\noil,south,0,900,3",
+            "cost_polynomials": CITY["cost_polynomials"] + "\noil,0,90",
+            "buses": CITY["buses"].replace("500", "510"),
+        }
+    )
+    # Oil serves the last 10 MW, because each MW of gas would displace 4 MW of coal.
+    assert result.dispatch.iloc[0][["coal", "gas", "oil"]].tolist() == pytest.approx([160, 0, 10])
 
 
 def test_the_market_keeps_room(studied):
@@ -112,10 +119,55 @@ def test_the_market_starts_only_the_units_whose_room_it_needs(studied, gas_mw, e
 
 
 def test_no_demand_is_shed_for_room(studied):
-    """Only gas has a share, and can replace 100 of the 500 MW."""
+    """Only gas has a share. Coal lowers the loss of hydro to 300 MW, of which gas can replace 100."""
     result = studied(AMPLE_LINE | {"units": CITY["units"].replace("400", "100")}, "unit-hydro")
-    assert city_mw(result) == pytest.approx([500, 0, 0], abs=0.01)
-    assert "400 MW" in raised("missing-pickup", result.diagnostics)
+    assert city_mw(result) == pytest.approx([300, 200, 0], abs=0.01)
+    assert "200 MW" in raised("missing-pickup", result.diagnostics)
+
+
+def coal_and_gas(demand_mw, shares, *, has_oil, **keys):
+    units = {"coal": ("a", "coal", 0, 400, 0, 10), "gas": ("a", "gas", 0, 200, 0, 30)}
+    units |= {"oil": ("b", "oil", 0, 500, 0, 80)} if has_oil else {}
+    market = market_of(
+        {"a": "north", "b": "south"}, units, {"demand:a": [demand_mw] * 2}, {"line": ("a", "b", 0.1, 1000)}
+    )
+    lines = market.tables["branches"].assign(rating_c_mw=1000)
+    market = market.with_tables(units=market.tables["units"].assign(pickup_share=shares), branches=lines)
+    return market.with_keys(security="units", **RIGID, **keys).study()
+
+
+@pytest.mark.parametrize("coupled", [False, True])
+@pytest.mark.parametrize(("demand_mw", "price"), [(190, 10), (300, 80)])
+def test_the_day_ahead_price_includes_the_cost_of_room(demand_mw, price, coupled):
+    """Only 200 MW of gas can replace coal, so oil serves all further demand."""
+    result = coal_and_gas(demand_mw, [1, 1, 0], has_oil=True, day_ahead=True).simulate(coupled=coupled)
+    assert [*result.day_ahead_prices["a"], *result.prices["a"]] == pytest.approx([price] * 4)
+    assert not result.diagnostics
+
+
+@pytest.mark.heavy(keep=["{'day_ahead': True}-None"])
+@pytest.mark.parametrize("shares", [1, None])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_a_system_that_is_short_of_room_serves_all_demand(stages, shares):
+    """Gas can replace 200 of the 300 MW. A further MW costs that of coal, and a quarter of the value of lost load."""
+    result = coal_and_gas(300, shares, has_oil=False, **stages).simulate()
+    assert result.dispatch["coal"].tolist() == pytest.approx([300] * 2, abs=1e-3)
+    assert result.prices["a"].tolist() == pytest.approx([10 + 2500] * 2, abs=0.01)
+    assert "100 MW" in raised("missing-pickup", result.diagnostics)
+    assert codes_of(result) == {"missing-pickup"}
+
+
+@pytest.mark.heavy(keep=["{'commitment': True}"])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_no_demand_is_shed_if_many_outages_lack_room(stages):
+    """Each of eight equal units lacks room for the loss of each other one. All these penalties exceed lost load."""
+    units = {f"unit{number}": ("a", "gas", 0, 100, 0, 30 + number) for number in range(8)}
+    market = market_of({"a": "north"}, units, {"demand:a": [780] * 2}, {})
+    market = market.with_tables(units=market.tables["units"].assign(pickup_share=1))
+    result = market.with_keys(security="units", **RIGID, **stages).study().simulate()
+    assert result.dispatch[[*units]].sum(axis=1).tolist() == pytest.approx([780] * 2, abs=1e-3)
+    assert result.prices["a"].max() < 10_000
+    assert codes_of(result) == {"missing-pickup"}
 
 
 def test_quadratic_costs_are_exact_at_the_secure_dispatch(studied):
@@ -157,7 +209,6 @@ def test_a_named_outage_may_cut_off_demand(studied):
     assert result.dispatch.iloc[0][["hydro", "gas"]].tolist() == pytest.approx([300, 500], abs=0.01)
     # A further MW for the mill would reach the line after the outage, if hydro made it.
     assert result.prices.iloc[0].to_dict() == pytest.approx({"north": 10, "south": 60, "mill": 60})
-    assert raised("solved-centrally", result.diagnostics).subjects == ("spur",)
 
 
 @pytest.mark.parametrize(("outage", "gas_mw"), [("tower", [500, 500]), ("spur", [300, 500]), ("line", [200, 200])])
@@ -177,15 +228,14 @@ def test_a_named_split_follows_the_actual_values(studied):
     assert result.dispatch["gas"].tolist() == pytest.approx([300, 500], abs=0.01)
 
 
-def test_a_plan_that_misjudges_a_full_line_says_so(studied):
+def test_a_plan_secures_the_loss_of_a_spur(studied):
     result = studied(SPUR, ["n-1", "units"], commitment=True)
     assert result.totals["production_cost"] == pytest.approx(16_220)
-    assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("spur",)
 
 
 @pytest.mark.parametrize("losses", [False, True])
-def test_a_store_that_runs_empty_gives_way_to_a_unit_that_is_kept_running(losses):
-    """The store's 15 MWh replace gas at 100. Oil runs at 1 kW to replace coal, and the store sells that much less."""
+def test_an_idle_unit_without_a_minimum_replaces_coal_beside_a_store(losses):
+    """The store's 15 MWh replace gas at 100. Oil keeps the room to replace coal."""
     units = {
         "coal": ("a", "coal", 0, 50, 0, 20),
         "gas": ("a", "gas", 0, 5, 0, 100),
@@ -197,12 +247,12 @@ def test_a_store_that_runs_empty_gives_way_to_a_unit_that_is_kept_running(losses
         "branches": market.tables["branches"].assign(resistance_pu=0.001),
     }
     result = market.with_tables(**tables).with_keys(security="unit-coal", losses=losses, **RIGID).study().simulate()
-    assert result.dispatch["oil"].tolist() == pytest.approx([0.001] * 2, abs=1e-5)
+    assert result.dispatch["oil"].tolist() == pytest.approx([0] * 2, abs=1e-5)
     assert result.prices["a"].tolist() == pytest.approx([100] * 2, abs=0.01)
 
 
-def test_a_line_that_held_units_relieve_keeps_its_price():
-    """Two units run at 1 kW behind a line that the stores' plan fills. The price there stays that of the plan."""
+def test_a_line_that_stores_fill_keeps_its_price():
+    """The responders lie behind that line. The price there stays that of the stores' plan."""
     result = store_market(4).with_keys(security="unit-coal").study().simulate()
     assert result.prices["b"].iloc[1] == pytest.approx(33.78, abs=0.01)
 
@@ -217,7 +267,7 @@ def with_idle_gas(folder, tables):
 
 @pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
-def test_real_time_starts_a_unit_that_the_plan_has_left_off(tmp_path, stage):
+def test_a_plan_starts_a_unit_for_the_loss_of_a_spur(tmp_path, stage):
     """The plan of the next day knows that gas runs, so gas starts only once. Its minimum leaves no line full."""
     tables = {
         "units": SPUR["units"].replace("south,0,200", "south,170,200"),
@@ -227,18 +277,17 @@ def test_real_time_starts_a_unit_that_the_plan_has_left_off(tmp_path, stage):
     result = ga.Study(case, security=["n-1", "units"], **{stage: True}, **RIGID).simulate()
     assert result.dispatch["gas"].tolist() == pytest.approx([170] * 3, abs=1e-3)
     assert result.totals["production_cost"] == pytest.approx(36 * (16_220 + 10 * (60 - 21)) + 600)
-    assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("spur",)
 
 
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
-@pytest.mark.parametrize(("coal_mw", "expected_mw"), [(499, [450, 0, 50]), (501, [500, 0, 0])])
+@pytest.mark.parametrize(("coal_mw", "expected_mw"), [(498, [450, 0, 50]), (501, [500, 0, 0])])
 def test_a_plan_commits_room_for_the_largest_loss(tmp_path, stage, coal_mw, expected_mw):
-    """Without hydro, the running units must be able to make 500 MW."""
+    """Without hydro, the running units must be able to make 500 MW. Two missing MW cost more than gas."""
     units = UNITS + f"hydro,north,0,900,\ncoal,south,0,{coal_mw},\ngas,south,50,400,"
     case = with_idle_gas(tmp_path / "city", CITY | AMPLE_LINE | {"units": units})
     result = ga.Study(case, security="units", **{stage: True}, **RIGID).simulate()
     assert city_mw(result) == pytest.approx(expected_mw, abs=0.01)
-    assert not codes_of(result) & {"missing-pickup", "local-pickup-optimum"}
+    assert "missing-pickup" not in codes_of(result)
 
 
 @pytest.mark.parametrize(("own_demand_mw", "gas_mw"), [(0, 50), (100, 0)])
@@ -260,27 +309,47 @@ IDLE_OIL = {
 }
 
 
-def test_the_market_starts_a_unit_whose_pickup_relieves_a_line(studied):
-    """At 1 kW, oil replaces 150 of coal's 200 MW. The line then carries 350 MW, and no gas is needed."""
+def test_the_pickup_of_an_idle_unit_without_a_minimum_relieves_a_line(studied):
+    """Oil replaces 150 of coal's 200 MW. The line then carries 350 MW, and no gas is needed."""
     result = studied(IDLE_OIL)
     assert city_mw(result) == pytest.approx([300, 200, 0], abs=0.01)
-    assert "local-pickup-optimum" not in codes_of(result)
 
 
-def test_a_case_too_large_for_the_exact_search_states_its_gap(tmp_path, monkeypatch):
-    """Without oil, 140 MW of gas replace coal, at 40 more per MWh."""
-    monkeypatch.setattr(pickup_bound, "_MOST_WHOLE", 0)
-    case = written(tmp_path / "city", CITY | IDLE_OIL)
-    assert cleared(case, "unit-coal")["gap"] == pytest.approx(5600, abs=0.1)
-    result = ga.Study(case, security="unit-coal", **RIGID).simulate()
-    assert "up to 5,600" in raised("local-pickup-optimum", result.diagnostics)
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
+def test_a_plan_stops_a_unit_whose_stated_share_would_overload_a_line(tmp_path, stage):
+    """Gas is the cheapest, but would send three quarters of coal's pick-up over the line. Oil then replaces all."""
+    tables = {
+        "units": UNITS + "hydro,north,0,900,0\ncoal,south,0,200,0\ngas,north,10,400,3\noil,south,0,400,1",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ncoal,0,20\ngas,0,5\noil,0,90",
+    }
+    case = with_idle_gas(tmp_path / "city", CITY | tables)
+    result = ga.Study(case, security="unit-coal", **{stage: True}, **RIGID).simulate()
+    assert city_mw(result) == pytest.approx([300, 200, 0], abs=0.01)
 
 
-def test_the_error_of_a_benefit_covers_the_gap(tmp_path, monkeypatch):
-    """A link of 10 MW seems to replace gas by hydro, although it would truly replace only coal."""
-    monkeypatch.setattr(pickup_bound, "_MOST_WHOLE", 0)
-    series = {"series": "time,demand:south\n2030-01-01T00:00:00Z,500\n2030-01-01T01:00:00Z,500"}
-    case = written(tmp_path / "city", CITY | IDLE_OIL | series)
-    link = {"add": "link", "id": "new", "from_bus": "north", "to_bus": "south", "max_mw": 10}
-    result = ga.Study(case, security="unit-coal", changes=[link], **RIGID).benefit(workers=1)
-    assert result.errors["pickup"] == pytest.approx(2 * 5600, abs=0.1)
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_an_award_needs_room_downwards_for_a_lost_withdrawal(studied, stages):
+    """Wind states no share. So gas makes 200 MW, which it can give up if the mill is cut off."""
+    tables = {
+        "buses": "id,demand_mw\ncity,300\nmill,200",
+        "branches": LINES + "spur,city,mill,0,0.1,500,500",
+        "units": KINDS + "wind,city,wind,0,900\ngas,city,gas,0,400",
+        "cost_polynomials": "unit,c0,c1\nwind,0,0\ngas,0,60",
+    }
+    result = studied(tables, "spur", **stages)
+    assert result.dispatch.iloc[0][["wind", "gas"]].tolist() == pytest.approx([300, 200], abs=0.01)
+    assert result.prices.iloc[0].to_dict() == pytest.approx({"city": 0, "mill": 60}, abs=0.01)
+
+
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_a_unit_in_a_bidding_feeder_has_no_share(studied, stages):
+    """The engine saves 10 MW of gas in the city, whose dispatch is otherwise the same."""
+    tables = {
+        "buses": CITY["buses"] + "\nlane,lane,0",
+        "branches": CITY["branches"] + "\ncable,south,lane,0,0.1,50,50",
+        "units": CITY["units"] + "\nengine,lane,0,10,5",
+        "cost_polynomials": CITY["cost_polynomials"] + "\nengine,0,30",
+    }
+    result = studied(tables, bid_in_parent=["lane"], **stages)
+    assert city_mw(result) == pytest.approx([210, 200, 80], abs=0.01)
+    assert result.pickup_shares.iloc[0].to_dict() == pytest.approx({"hydro": 0.75, "gas": 0.25})

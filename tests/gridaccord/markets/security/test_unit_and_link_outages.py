@@ -40,8 +40,7 @@ def test_a_unit_pays_for_its_own_outage(city):
     assert found["lmp_mean"] == pytest.approx(35)
     (limit,) = found["outages"]
     assert tuple(limit.values()) == pytest.approx(("line", "unit-coal", 0.75, 360, 360, 50))
-    (central,) = found["warnings"]
-    assert central == "1 outage cannot be secured by market coupling, so the grid is solved centrally (unit-coal)"
+    assert not found["warnings"]
 
 
 @pytest.mark.heavy(keep=["{}-False"])
@@ -104,11 +103,16 @@ def with_ample_line(folder, efficiency):
 @pytest.mark.slow
 @pytest.mark.parametrize("efficiency", [1, 0.8])
 def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficiency):
-    """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage."""
+    """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage.
+
+    Hydro does not fail, because the others would need room downwards for the losses of the link to replace it.
+    """
     case = with_ample_line(tmp_path / "city", efficiency)
     (case / "ac").mkdir()
     (case / "ac/units.csv").write_text("id,voltage_pu\nhydro,1.06\ncoal,1.03\ngas,1.04\n")
-    studies = (ga.Study(case, security=one, minimums="kept", **RIGID) for one in ([], ["units", "links"]))
+    studies = (
+        ga.Study(case, security=one, minimums="kept", **RIGID) for one in ([], ["unit-coal", "unit-gas", "links"])
+    )
     plain, secured = (study.simulate(ac=True).ac for study in studies)
     assert secured.intervals["violated_buses"].tolist() == [1]
     *assumptions, scope = secured.assumptions
@@ -145,21 +149,21 @@ def test_the_outage_of_a_unit_at_the_head_keeps_the_feeder(tmp_path):
 
 
 @pytest.mark.slow
-def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
-    """Hydro picks up two thirds, so it may make 360 - 200 * 2 / 3 MW."""
-    units = "id,bus,min_mw,max_mw\nhydro,north,0,800\ncoal,south,0,200\ngas,south,0,400"
+def test_without_stated_shares_the_market_awards_them(tmp_path):
+    """Gas is awarded most of coal's pick-up, so hydro fills the line, and the outage costs nothing."""
+    units = "id,bus,min_mw,max_mw\nhydro,north,0,800\ncoal,south,0,250\ngas,south,0,400"
     found = cleared(written(tmp_path / "city", CITY | {"units": units}), "unit-coal")
-    assert found["dispatch"][0]["dispatched_mw"] == pytest.approx(680 / 3, abs=1e-4)
-    assert found["own_lmp"]["unit-coal"] == pytest.approx(60 - 50 * 2 / 3)
+    assert found["objective"] == pytest.approx(300 * 10 + 200 * 20)
+    assert lmps(found) == pytest.approx({"north": 10, "south": 20})
 
 
 @pytest.mark.slow
 def test_remaining_overloads_name_their_unit_once(tmp_path):
-    """An overload at 20 is cheaper than gas, so hydro picks up alone. Both names mean one outage, which pays once."""
+    """An overload at 20 is cheaper than gas, so the line carries 300 + 150 MW. Both names mean one outage, which pays once."""
     case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
     found = cleared(case, "block,unit-coal", "--violation-price", "20")
-    assert [tuple(one.values()) for one in found["overloads"]] == [("line", "north", "south", "block", 500, 360, 140)]
-    assert found["penalties"]["violated"] == pytest.approx(140 * 20)
+    assert [tuple(one.values()) for one in found["overloads"]] == [("line", "north", "south", "block", 450, 360, 90)]
+    assert found["penalties"]["violated"] == pytest.approx(90 * 20)
 
 
 @pytest.mark.heavy(keep=["links-north,south"])
@@ -247,19 +251,6 @@ def test_a_pricing_rule_sees_the_real_buses(city, south, for_coal):
 
     result = ga.Study(city, security="unit-coal", **RIGID).simulate(pricing=rule)
     assert result.payments["coal"].tolist() == pytest.approx([200 * for_coal])
-
-
-@pytest.mark.heavy
-def test_a_run_says_that_it_does_not_secure_the_outages(tmp_path):
-    """Hydro fills the line, and coal supplies the rest."""
-    case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
-    keys = {"security": ["n-1", "unit-gas"], "organizations": ["alpha"], "devices": {"meters": 4, "flexible_share": 0}}
-    result = ga.Study(case, **keys).run(output=tmp_path / "run", in_process=True)
-    assert result.verified
-    assert result.dispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([300, 200, 0], abs=1e-3)
-    warning = "2 unit or link outages are not secured by this market (block, unit-gas)"
-    assert warning in result.warnings
-    assert warning in (tmp_path / "run/report.html").read_text()
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,16 @@ Even seeds have round numbers, which cause ties. Odd seeds have decimals, which 
 from dataclasses import replace
 from random import Random
 
-from tests.gridaccord.markets.support.planned_markets import FEEDER_BUSES, HEAT_BUS, HeatPump, Line, Market, Store, Unit
+from tests.gridaccord.markets.support.planned_markets import (
+    FEEDER_BUSES,
+    HEAT_BUS,
+    HeatPump,
+    Line,
+    Link,
+    Market,
+    Store,
+    Unit,
+)
 from tests.gridaccord.markets.support.planned_reference import optimum_of
 
 _ATTEMPTS = 50
@@ -147,6 +156,28 @@ def _add_engine(market, dice):
     return replace(market, units=[*market.units, engine])
 
 
+def _add_infeed_outages(market, dice):
+    link = Link("a", dice.choice("bc"), dice.number(20, 40, 80)) if dice.random() < 0.7 else None
+    return replace(market, secures_infeeds=True, link=link)
+
+
+def _add_awarded_shares(market, dice):
+    """Idle oil units would have ample room, so they often need a start."""
+    if dice.random() < 0.6:
+        for name in ("oil_b", "oil_c"):
+            market = _with_unit(market, name, min_mw=dice.number(10, 20), start_cost=dice.number(100, 400), min_up_h=1)
+    return _add_infeed_outages(market, dice)
+
+
+def _add_stated_shares(market, dice):
+    """Both oil units have a share, so that somebody replaces each unit."""
+    market = _add_infeed_outages(market, dice)
+    for unit in market.failing_units:
+        has_share = unit.name.startswith("oil") or dice.random() < 0.6
+        market = _with_unit(market, unit.name, pickup_share=dice.number(1, 2, 4) * has_share)
+    return market
+
+
 FEATURES = {
     "store": _add_store,
     "losses": lambda market, _: replace(market, has_losses=True),
@@ -166,6 +197,9 @@ _WIDER_FEATURES = {
     "zones": lambda market, _: replace(market, has_two_regions=True, is_zonal=True),
     "consortium": lambda market, _: replace(market, has_two_regions=True),
     "gateways": lambda market, _: replace(market, has_two_regions=True),
+    "stated shares": _add_stated_shares,
+    "awarded shares": _add_awarded_shares,
+    "three regions": lambda market, _: replace(market, has_three_regions=True),
 }
 _UNKNOWN_TO = {
     "zones": {"losses", "n-1", "phase shifter"},

@@ -5,7 +5,7 @@ the prices are optimal, and no resource can earn more at them.
 """
 
 import warnings
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 import pandas as pd
@@ -16,12 +16,13 @@ from tests.gridaccord.markets.support.mark_up import MarkUp
 from tests.gridaccord.markets.support.planned_markets import FEEDER, FEEDER_BUSES, Unit, tables_of
 from tests.gridaccord.markets.support.planned_reference import (
     RESERVE,
+    TERMINAL,
     best_profit,
     distance_from_feasible_mw,
     gain_from_trade,
     optimum_for,
     optimum_of,
-    products_of,
+    price_of,
 )
 
 SEARCH_GAP = 1e-3
@@ -31,6 +32,8 @@ SAME_POWER_MW = 0.05
 SAME_PRICE_PER_MWH = 0.05
 NO_GAIN = 0.05
 NO_REGRET = 10
+AWARDS_GAP = 0.1
+"""Awards may cost this share more than a pick-up that is chosen anew for each outage."""
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,7 @@ class Stage:
     reserve_mw: pd.DataFrame | None = None
     production_cost: float | None = None
     is_sold_by_feeder: bool = False
+    shares: pd.DataFrame | None = None
 
 
 def simulated_stages(market, key):
@@ -53,16 +57,17 @@ def simulated_stages(market, key):
         return [Stage("zonal market", _by_hour(result.prices), _by_hour(result.dispatch - result.redispatch))]
     final = Stage(
         "real time" if key == "day_ahead" else "market",
-        _by_hour(result.prices),
+        _by_hour(result.prices.join(_at_terminals(result.own_lmp)) if market.secures_infeeds else result.prices),
         _by_hour(result.dispatch),
         production_cost=result.totals["production_cost"],
+        shares=_by_hour(result.pickup_shares) if market.secures_infeeds else None,
     )
     if key == "commitment":
         return [final]
     prices = _by_hour(result.day_ahead_prices)
     if market.reserve_mw:
         prices[RESERVE] = result.reserve_prices["all"].to_numpy()
-    ahead = Stage("day ahead", prices, _by_hour(result.positions), _by_hour(result.reserves))
+    ahead = Stage("day ahead", prices, _by_hour(result.positions), _by_hour(result.reserves), shares=final.shares)
     return [_with_feeder(market, ahead, final), final]
 
 
@@ -72,18 +77,23 @@ def stages_on_chains(market, folder, key="day_ahead"):
     run = study.run(_strategies(market), output=folder, in_process=True)
     assert run.verified, [*run.verification.failures]
     production_cost = run.totals["production_cost_eur"]
-    final = Stage("real time", _by_hour(run.prices), _by_hour(run.dispatch), production_cost=production_cost)
+    tables = run.tables
+    shares = _pivoted(tables["pickup_shares"].to_pandas(), "unit", "share") if market.secures_infeeds else None
+    final = Stage("real time", _by_hour(run.prices), _by_hour(run.dispatch), None, production_cost, shares=shares)
     if key == "commitment":
         return [final]
-    tables = run.tables
     positions = tables["positions"].to_pandas()
     positions["resource"] = positions["resource"].str.replace("^(unit|converter)-", "", regex=True)
     prices = _pivoted(positions, "bus", "price_eur_per_mwh").filter(market.buses)
     if market.reserve_mw:
         prices[RESERVE] = _pivoted(tables["reserves"].to_pandas(), "product", "price_eur_per_mwh")["all"]
     positions_mw = _pivoted(positions, "resource", "position_mw")
-    ahead = Stage("day ahead", prices, positions_mw, _pivoted(positions, "resource", "up_mw"))
+    ahead = Stage("day ahead", prices, positions_mw, _pivoted(positions, "resource", "up_mw"), shares=shares)
     return [_with_feeder(market, ahead, final), final]
+
+
+def _at_terminals(own_lmp):
+    return own_lmp.filter(regex="^unit-").rename(columns=lambda name: TERMINAL + name.removeprefix("unit-"))
 
 
 def _with_feeder(market, ahead, final):
@@ -99,8 +109,8 @@ def _with_feeder(market, ahead, final):
 
 
 def _study(market, **keys):
-    if market.is_secured:
-        keys["security"] = "n-1"
+    if outages := ["n-1"] * market.is_secured + ["units", "links"][: 1 + bool(market.link)] * market.secures_infeeds:
+        keys["security"] = outages
     if market.feeder_store:
         keys["bid_in_parent"] = [FEEDER]
     if market.is_zonal:
@@ -125,10 +135,24 @@ def assert_law(market, stages, features=()):
     best = optimum_of(market)
     assert best is not None, "the reference finds no solution for this market"
     assert not best.burns_power, "the reference burns power in this market, so it cannot judge it"
+    if market.secures_infeeds and not market.has_stated_shares:
+        market, best = _with_awards(market, stages[-1], best)
     reports = [report for stage in stages if (report := _report(market, stage, best))]
     if reports:
         heading = [f"features: {', '.join(features)}"] if features else []
         pytest.fail("\n\n".join([*heading, *reports, repr(market)]), pytrace=False)
+
+
+def _with_awards(market, stage, free):
+    """Return the market with the product's shares, and its optimum for the product's commitment.
+
+    The best shares are no convex problem, so the optimum with a `free` pick-up bounds the cost instead.
+    """
+    awarded = replace(market, awards=stage.shares.fillna(0).to_dict("records"))
+    optimum = optimum_for(awarded, commitment_of(market, stage))
+    assert optimum is not None, f"no dispatch is secure with these shares:\n{stage.shares}\n{market!r}"
+    assert free.cost * (1 - SEARCH_GAP) <= optimum.cost <= free.cost * (1 + AWARDS_GAP)
+    return awarded, optimum
 
 
 def assert_law_for_rehearsed_losses(market, stages):
@@ -183,7 +207,7 @@ def _faults(market, stage, optimum, best, regrets):
         yield f"total: the result states {stage.production_cost:,.2f}, but its dispatch costs {true_cost:,.2f}"
     # Selecting the buses makes a missing price an error.
     buses = [bus for bus in market.buses if not (stage.is_sold_by_feeder and bus in FEEDER_BUSES)]
-    prices = stage.prices[buses].join(stage.prices.filter([RESERVE]))
+    prices = stage.prices[buses].join(stage.prices.filter(regex=f"^({RESERVE}$|{TERMINAL})"))
     gain = gain_from_trade(market, optimum, prices, SAME_PRICE_PER_MWH)
     if gain > NO_GAIN:
         yield f"prices: no optimal prices lie within {SAME_PRICE_PER_MWH} of ours; trade at ours gains {gain:,.2f}"
@@ -204,12 +228,15 @@ def regrets_of(market, stage):
     """Return how much more each resource could earn at the stage's prices, given its commitment.
 
     If the stage has no price for reserve, the holders are left out. They forgo a profit for the reserve's sake.
+    So are the units that can fail, if it lacks their own prices.
     """
     commitment = commitment_of(market, stage)
     regrets = {}
     for resource in market.resources:
         power_mw = stage.dispatch_mw[resource.name]
-        profit = sum(factor * stage.prices[bus] @ power_mw for bus, factor in products_of(resource).items())
+        if resource in market.failing_units and TERMINAL + resource.name not in stage.prices:
+            continue
+        profit = price_of(resource, stage.prices) @ power_mw
         profit -= _mark_up(market, resource.name, stage)
         if isinstance(resource, Unit):
             profit -= _true_cost(resource, stage, commitment)

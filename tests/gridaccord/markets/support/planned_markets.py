@@ -22,6 +22,15 @@ class Line:
 
 
 @dataclass(frozen=True)
+class Link:
+    """A link without losses, which carries up to `max_mw` in each direction."""
+
+    from_bus: str
+    to_bus: str
+    max_mw: float
+
+
+@dataclass(frozen=True)
 class Unit:
     """A unit with a `start_cost` is off at first, and has a minimum above 0. Any other unit is always on."""
 
@@ -36,6 +45,7 @@ class Unit:
     quadratic_cost: float = 0
     mark_up_per_mwh: float = 0
     holds_reserve: bool = False
+    pickup_share: float | None = None
 
     @property
     def has_starts(self):
@@ -86,6 +96,26 @@ class Market:
     """With this store, `FEEDER_BUSES` are a radial region that bids in its parent."""
     is_zonal: bool = False
     """True if each region is a zone, and only the ratings of the lines between zones limit the trade."""
+    has_three_regions: bool = False
+    link: Link | None = None
+    secures_infeeds: bool = False
+    """True if each electric unit and the link can fail."""
+    awards: list[dict[str, float]] | None = None
+    """The shares of each hour, if no unit states one. Without these, the units may replace a loss in any way."""
+
+    @property
+    def failing_units(self):
+        return [unit for unit in self.units if self.secures_infeeds and unit.bus != HEAT_BUS]
+
+    @property
+    def has_stated_shares(self):
+        return any(unit.pickup_share is not None for unit in self.units)
+
+    def shares_in(self, hour):
+        """Return the shares in the pick-up of lost power by unit, or None if there is no rule."""
+        if self.has_stated_shares:
+            return {unit.name: unit.pickup_share or 0 for unit in self.units}
+        return self.awards and self.awards[hour]
 
     @property
     def stores(self):
@@ -130,6 +160,13 @@ def tables_of(market):
         "commitment/units": [_rules_row(unit) for unit in market.units if unit.has_starts or unit.ramp_mw_per_h],
         "commitment/starts": [{"unit": unit.name, "cost": unit.start_cost} for unit in market.units if unit.has_starts],
     }
+    if market.has_stated_shares:
+        tables["units"] = [
+            row | {"pickup_share": unit.pickup_share} for row, unit in zip(tables["units"], market.units, strict=True)
+        ]
+    if link := market.link:
+        ends = {"from_bus": link.from_bus, "to_bus": link.to_bus}
+        tables["links"] = [{"id": "hvdc", **ends, "min_mw": -link.max_mw, "max_mw": link.max_mw}]
     if market.reserve_mw:
         offers = [{"id": unit.name, "up_mw": None} for unit in market.units if unit.holds_reserve]
         offers += [{"id": store.id, "up_mw": 0} for store in market.stores]
@@ -141,6 +178,9 @@ def tables_of(market):
 def region_of(market, bus):
     if bus in FEEDER_BUSES:
         return FEEDER
+    if market.has_three_regions:
+        heated_from = market.heat_pump.bus if market.heat_pump else None
+        return {"a": "west", "b": "north", "c": "east"}[heated_from if bus == HEAT_BUS else bus]
     return "west" if market.has_two_regions and bus == market.buses[0] else "east"
 
 

@@ -20,6 +20,9 @@ from tests.gridaccord.markets.support.planned_markets import (
 
 RESERVE = "reserve"
 """The column of the reserve in a frame of prices. The other columns are buses."""
+TERMINAL = "terminal of "
+"""With the name of a unit that can fail, the column of its own price."""
+_MOST_LOSS_MW = 500
 _WASTE_MW = 0.01
 _TRADE_MW = 100
 
@@ -111,6 +114,7 @@ class MarketProgram:
             resource.name: add_resource(self.program, resource, market.hours, commitment)
             for resource in market.resources
         }
+        self._commitment = commitment
         self.priced_rows = {}
         self.losses = []
         for hour in market.hours:
@@ -121,9 +125,22 @@ class MarketProgram:
     def _add_balances(self, hour):
         market = self.market
         arrivals = {bus: [] for bus in market.buses}
+        injections = {name: columns.power[hour] for name, columns in self.columns.items()}
+        for unit in market.failing_units:
+            # The limits after outages act on the unit's terminal, which therefore has a price of its own.
+            sent = self.program.add_column(low=-inf)
+            row = self.program.add_row([*injections[unit.name], (sent, -1)], 0, 0)
+            self.priced_rows[TERMINAL + unit.name, hour] = row
+            injections[unit.name] = [(sent, 1)]
         for resource in market.resources:
             for bus, factor in products_of(resource).items():
-                arrivals[bus] += scaled(self.columns[resource.name].power[hour], factor)
+                arrivals[bus] += scaled(injections[resource.name], factor)
+        of_link = {}
+        if link := market.link:
+            sent = self.program.add_column(-link.max_mw, link.max_mw)
+            of_link = {link.from_bus: [(sent, -1)], link.to_bus: [(sent, 1)]}
+            for bus, terms in of_link.items():
+                arrivals[bus] += terms
         shifts = {line: self.program.add_column(-line.shift_range_deg, line.shift_range_deg) for line in market.lines}
         flows = self._add_trades() if market.is_zonal else self._add_flows(market.lines, shifts)
         if market.has_losses:
@@ -140,11 +157,50 @@ class MarketProgram:
             self.priced_rows[bus, hour] = self.program.add_row(terms + _inflow(flows, bus), demand_mw, demand_mw)
         meshed = [line for line in market.lines if line.to_bus not in FEEDER_BUSES]
         for failed in meshed if market.is_secured else ():
-            flows_after = self._add_flows([line for line in market.lines if line != failed], shifts)
-            # inflow after the outage = inflow before it. The other buses imply this for the first one.
-            for bus in market.buses[1:]:
-                if bus != HEAT_BUS:
-                    self.program.add_row(_inflow(flows_after, bus) + scaled(_inflow(flows, bus), -1), 0, 0)
+            self._add_outage([line for line in market.lines if line != failed], shifts, flows, [])
+        if of_link and market.secures_infeeds:
+            self._add_outage(market.lines, shifts, flows, [(bus, scaled(terms, -1)) for bus, terms in of_link.items()])
+        for failed in market.failing_units:
+            lost = scaled(injections[failed.name], -1)
+            changes = [(failed.bus, lost), *self._add_pickup(hour, failed, injections)]
+            # The responders replace the lost power.
+            self.program.add_row([term for _, terms in changes for term in terms], 0, 0)
+            self._add_outage(market.lines, shifts, flows, changes)
+
+    def _add_outage(self, lines, shifts, flows, changes):
+        """Let these lines bear an outage. `changes` has pairs of a bus and its further injection."""
+        flows_after = self._add_flows(lines, shifts)
+        # inflow after the outage + further injection = inflow before it. The other buses imply this for the first one.
+        for bus in self.market.buses[1:]:
+            if bus != HEAT_BUS:
+                further = [term for at, terms in changes if at == bus for term in terms]
+                self.program.add_row(_inflow(flows_after, bus) + further + scaled(_inflow(flows, bus), -1), 0, 0)
+
+    def _add_pickup(self, hour, failed, injections):
+        """Yield the bus of each responder, and what it picks up: share * level while it runs."""
+        program = self.program
+        shares = self.market.shares_in(hour)
+        level = program.add_column(low=-inf)
+        for unit in self.market.failing_units:
+            is_open = unit.has_starts and self._commitment is None
+            runs = is_open or not unit.has_starts or self._commitment[unit.name][hour]
+            if unit == failed or not runs or (shares and not shares.get(unit.name)):
+                continue
+            state = self.columns[unit.name].states[hour]
+            picked_up = program.add_column(low=-inf if shares else 0)
+            # min_mw state <= power + pick-up <= max_mw state
+            program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.max_mw)], high=0)
+            program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.min_mw)], low=0)
+            if shares:
+                # |pick-up - share level| <= a large number * (1 - state)
+                most_mw = is_open * _MOST_LOSS_MW * shares[unit.name] / min(filter(None, shares.values()))
+                difference = [(picked_up, 1), (level, -shares[unit.name])]
+                if is_open:
+                    program.add_row([*difference, (state, most_mw)], high=most_mw)
+                    program.add_row([*difference, (state, -most_mw)], low=-most_mw)
+                else:
+                    program.add_row(difference, 0, 0)
+            yield unit.bus, [(picked_up, 1)]
 
     def _add_trades(self):
         """Return the column of the trade over each line. It ignores the angles, and has no limit within a zone."""
@@ -254,13 +310,19 @@ def distance_from_feasible_mw(market, commitment, dispatch_mw):
     return program.solve().cost
 
 
+def price_of(resource, prices):
+    """Return what a resource earns for one MW in each hour. A unit that can fail has its own price."""
+    if TERMINAL + resource.name in prices:
+        return prices[TERMINAL + resource.name]
+    return sum(factor * prices[bus] for bus, factor in products_of(resource).items())
+
+
 def best_profit(market, resource, commitment, prices):
     """Return the most that a resource can earn alone at these prices, with its own rules and its commitment."""
     program = ConvexProgram()
     columns = add_resource(program, resource, market.hours, commitment)
     for hour in market.hours:
-        for bus, factor in products_of(resource).items():
-            program.add_cost(columns.power[hour], -factor * prices[bus][hour])
+        program.add_cost(columns.power[hour], -price_of(resource, prices)[hour])
         if columns.reserve and RESERVE in prices:
             program.add_cost([(columns.reserve[hour], 1)], -prices[RESERVE][hour])
     return -program.solve().cost
