@@ -36,6 +36,7 @@ from tests.coordinator.node.setup.three_regions import (
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.topology.imports.test_feeder_data import with_fixed_battery
+from topology.pickup import LARGEST_SHARE
 from topology.region_files import encode_region, read_interconnection, read_region
 
 
@@ -166,6 +167,48 @@ def test_the_parts_give_the_model_of_the_joined_grid(founding, change, market):
     assert by_name(public.interconnection) == by_name(interconnection(joined))
 
 
+def founding_with_lost_units(folder, security_of, shares=(0.5, 0.25, 0.25)):
+    grid = whole_grid()
+    for unit, share in zip(grid["units"], shares, strict=True):
+        unit["pickup_share"] = share
+    founding = Founding(folder, grid, security="n-1")
+    for region, security in security_of.items():
+        write_region(folder, region, own_grid(grid, region), security=security)
+    return founding
+
+
+def test_separate_parts_secure_units_and_links_as_the_joined_grid_does(founding):
+    security = ["n-1", "units", "links"]
+    founding = founding_with_lost_units(founding.folder, dict.fromkeys(OWNERS, security)).prepare_all()
+    joined = init(founding.folder, founding.grid, security=security)
+    for region, owner in OWNERS.items():
+        documents = Documents(*exchange.read_parts(founding.folder / owner, founding.parts))
+        own = documents.own_markets[region].grid.network
+        expected = read_region(joined / owner / f"chains/{region}/grid.json").network
+        assert {*own.terminals} == {*expected.terminals}
+        assert {*own.joint_outages} == {*expected.joint_outages}
+    public = documents.market.interconnection
+    assert {outage.name for outage in public.link_outages} == {"link-cable", "link-strait"}
+    assert {*public.link_terminals} == {*interconnection(joined).link_terminals}
+
+
+def test_a_region_whose_units_cannot_fail_still_picks_up_for_others(founding):
+    founding = founding_with_lost_units(founding.folder, {"north": ["n-1", "units"]}).prepare_all()
+    documents = Documents(*exchange.read_parts(founding.folder / "beta", founding.parts))
+    (terminal,) = documents.own_markets["south"].grid.network.terminals
+    assert (terminal.element, terminal.can_fail, terminal.share) == ("plant-of-south", False, LARGEST_SHARE // 4)
+
+
+def test_both_ends_must_secure_the_outage_of_a_link(founding):
+    founding = founding_with_lost_units(founding.folder, {"north": ["n-1", "links"]}).prepare_all()
+    assert "link strait: region north secures its outage, but" in refusal(founding.assemble("alpha"))
+
+
+def test_a_region_alone_cannot_scale_its_shares(founding):
+    founding = founding_with_lost_units(founding.folder, {"north": ["n-1", "units"]}, shares=(200, 100, 100))
+    assert "each pickup_share must be a part of 1" in refusal(founding.prepare("alpha"))
+
+
 def interconnection(folder):
     return read_interconnection(folder / "alpha/chains/hub/interconnection.json")
 
@@ -264,16 +307,20 @@ def test_neighbours_who_differ_get_one_line(founding, table, name, change, line)
 
 
 @pytest.mark.slow
-def test_init_and_prepare_say_that_they_do_not_secure_a_unit(tmp_path):
+def test_prepare_refuses_the_outage_of_a_unit_that_nobody_replaces(tmp_path):
     north = own_grid(whole_grid(), "north")
     rows = {"contingencies": [{"id": "block", "kind": "unit", "element": north["units"][0]["id"]}]}
-    warning = "warning: 1 unit or link outage is not secured by this market (block)"
-    init(tmp_path, whole_grid() | rows, warning, security="n-1")
     founding = Founding(tmp_path, security="n-1")
     write_region(tmp_path, "north", north | rows)
-    ran = founding.prepare(OWNERS["north"])
-    assert ran.code == 0, ran.err
-    assert warning in ran.err
+    assert "the outage block takes; give these units a `pickup_share`" in refusal(founding.prepare(OWNERS["north"]))
+
+
+@pytest.mark.slow
+def test_init_says_that_it_does_not_secure_units_of_two_regions_that_fail_together(founding):
+    grid = founding_with_lost_units(founding.folder, {}).grid
+    rows = {"contingencies": [{"id": "block", "kind": "unit", "element": unit["id"]} for unit in grid["units"][:2]]}
+    warning = "warning: 1 unit or link outage is not secured by this market (block)"
+    init(founding.folder, grid | rows, warning, security="n-1")
 
 
 def test_an_inner_line_cannot_have_the_id_of_a_foreign_tie_line(founding):

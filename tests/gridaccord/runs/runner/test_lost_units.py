@@ -1,0 +1,97 @@
+"""Chains secure the loss of a unit or a link, with the dispatch and the prices that are worked out by hand."""
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.markets.support.secured_cases import HVDC, LINES, written
+from tests.gridaccord.markets.support.unit_outages import CITY, STAGES
+from tests.gridaccord.support import gridaccord
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+SMALL = {"organizations": 1, "devices": {"meters": 8, "flexible_share": 0}}
+UNITS = ["hydro", "coal", "gas"]
+
+
+def hours(count, demand):
+    return {
+        "series": f"time,{demand[0]}\n" + "".join(f"2030-01-01T0{at}:00:00+00:00,{demand[1]}\n" for at in range(count))
+    }
+
+
+def run(folder, tables, **keys):
+    result = ga.Study(written(folder / "case", tables), **(SMALL | keys)).run(output=folder / "run", in_process=True)
+    assert result.verified, [*map(str, result.verification.failures)]
+    return result
+
+
+@pytest.mark.heavy(keep=["{}"])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_hydro_leaves_the_line_free_for_the_loss_of_coal(tmp_path, stages):
+    result = run(tmp_path, CITY, security=["unit-coal"], **stages)
+    assert result.totals["production_cost_eur"] == pytest.approx(11_500)
+    assert result.prices.iloc[0].to_dict() == pytest.approx({"north": 10, "south": 60}, abs=1e-3)
+    paid = result.tables["dispatch"].to_pandas().set_index("resource")
+    assert paid.loc["unit-coal", ["bus", "lmp_eur_per_mwh"]].tolist() == ["south", pytest.approx(22.5, abs=1e-3)]
+    shares = result.tables["pickup_shares"].to_pandas().set_index("resource").share
+    assert shares.to_dict() == pytest.approx({"unit-hydro": 0.75, "unit-gas": 0.25})
+    assert result.security.verdict == "secure"
+    assert not result.warnings
+
+
+def test_a_member_with_one_region_proves_the_optimum(tmp_path):
+    run(tmp_path, CITY, security=["unit-coal"], organizations=3, committee=1)
+    homes = [home for home in (tmp_path / "run/consortium").iterdir() if (home / "chains").is_dir()]
+    seen = [
+        home for home in homes if len({"hills", "coast"} & {chain.name for chain in (home / "chains").iterdir()}) == 1
+    ]
+    assert seen
+    for home in seen:
+        audit = gridaccord("audit", home)
+        assert audit.code == 0, audit.err
+        assert "in 1 of 1 interval, the agreed dispatch is within 0.01 EUR/h" in audit.out
+
+
+RING = {
+    "buses": "id,area,demand_mw\na,west,300\nb,north,0\nc,east,0",
+    "branches": LINES + "\n".join(f"{line},{line[0]},{line[1]},0,0.1,900,900" for line in ("ab", "bc", "ca")),
+    "units": "id,bus,min_mw,max_mw,pickup_share\ncoal,a,0,400,1\ngas,b,0,200,1\noil,c,0,500,0",
+    "cost_polynomials": "unit,c0,c1\ncoal,0,10\ngas,0,30\noil,0,80",
+}
+"""Gas can replace only 200 MW of coal, so oil serves the last MW."""
+
+
+def test_the_room_of_a_responder_sets_the_day_ahead_price(tmp_path):
+    result = run(tmp_path, RING, security="units", day_ahead=True)
+    positions = result.tables["positions"].to_pandas().set_index("resource")
+    assert positions.price_eur_per_mwh["load-a"] == pytest.approx(80, abs=1e-3)
+    assert result.prices.iloc[0].tolist() == pytest.approx([80] * 3, abs=1e-3)
+    assert "room of unit-gas" in result.tables["outages"].column("branch").to_pylist()
+
+
+def test_the_lines_stay_free_for_the_loss_of_a_link_between_regions(tmp_path):
+    """The lines carry 360 MW after an outage, so gas makes the other 140 MW."""
+    case = HVDC | {"buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,500"}
+    result = run(tmp_path, case, security="links")
+    assert result.dispatch.iloc[0][["hydro", "gas"]].tolist() == pytest.approx([360, 140], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+@pytest.mark.heavy(keep=["silent"])
+@pytest.mark.parametrize("kind", ["silent", "islanded", "line_outage"])
+def test_the_others_stay_secure_while_a_region_has_a_fault(tmp_path, kind):
+    """Gas has room for all 150 MW of coal, and neither unit lies in the east."""
+    fault = {"kind": kind, "region": "east", "interval": 1} | ({"line": "ca"} if kind == "line_outage" else {})
+    result = run(tmp_path, RING | hours(3, ("demand:a", 150)), security="units", faults=[fault])
+    assert result.dispatch["coal"].tolist() == pytest.approx([150] * 3, abs=1e-3)
+    assert result.security.verdict == "secure"
+    assert len(result.tables["pickup_shares"]) == 6
+
+
+def test_chains_without_shares_or_a_plan_are_refused(tmp_path):
+    case = written(
+        tmp_path / "case",
+        CITY | {"units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ncoal,south,0,200\ngas,south,0,400"},
+    )
+    with pytest.raises(ga.GridAccordError, match="outage unit-coal .* `pickup_share`, or let `commitment` award"):
+        ga.Study(case, security=["unit-coal"], **SMALL).run(output=tmp_path / "run", in_process=True)
+    assert not (tmp_path / "run").exists()
