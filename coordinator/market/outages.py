@@ -45,6 +45,7 @@ from topology.screening.wanted import Wanted
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
 _NEAR_LIMIT = 0.05
+_IDLE_W = 0.5
 _WORST_OUTAGES = 3
 """How many outages of a line become limits at once. More save rounds; fewer keep more lines private."""
 FEW_LINES = 500
@@ -557,11 +558,16 @@ class OutageFactors:
             lines = Lines(self._response, self._susceptance, self.security.can_fail, self._is_tighter)
             sieve = self._lasting.sieve = OutageSieve(lines, flow_w, sieve)
         found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0)), *sieve.search(flow_w, wanted)]
-        for joint, (_, failing, _) in enumerate(self.joints):
+        # An idle unit moves nothing, so its outage breaks only the limits that are broken without it.
+        is_idle = (np.abs(flow_w) < _IDLE_W) & ((low_w <= flow_w) & (flow_w <= high_w)).all()
+        for joint, (_, failing, infeed) in enumerate(self.joints):
+            if infeed and is_idle[failing].all():
+                continue
             factors = self.of_joint(joint)[1]
-            moved_w, has_effect = factors @ flow_w[failing], (np.abs(factors) >= NO_EFFECT).any(axis=1)
-            rows = np.flatnonzero(((moved_w > rise_w) | (moved_w < fall_w)) & (has_effect | self._is_tighter))
-            found.append((rows, np.full_like(rows, len(flow_w) + joint), moved_w[rows]))
+            moved_w = factors @ flow_w[failing]
+            if (rows := np.flatnonzero((moved_w > rise_w) | (moved_w < fall_w))).size:
+                rows = rows[(np.abs(factors[rows]) >= NO_EFFECT).any(axis=1) | self._is_tighter[rows]]
+                found.append((rows, np.full_like(rows, len(flow_w) + joint), moved_w[rows]))
         line, outage, moved_w = map(np.concatenate, zip(*found, strict=True))
         return line, outage, flow_w[line] + moved_w
 

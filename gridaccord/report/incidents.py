@@ -41,7 +41,7 @@ from gridaccord.runs.results.production import (
     unsecured_outages,
 )
 from gridaccord.runs.results.served import served_w
-from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
+from gridaccord.runs.results.tables import FOLDER, ROOM_OF, WARNINGS, write_tables
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.cases import MarketInterval
@@ -280,7 +280,7 @@ def _verified_limits(verification: Verification) -> _Limits:
     rows: list[Sequence[Any]] = list(verification.limits)
     outages: Sequence[Sequence[Any]] = verification.outages
     for start_ms, outage, branch, _, flow_mw, limit_mw, shadow_price, _ in outages:
-        name = f"branch {branch} after the outage of {outage}"
+        name = f"{branch if branch.startswith(ROOM_OF) else f'branch {branch}'} after the outage of {outage}"
         rows.append((start_ms, "outage", name, flow_mw, limit_mw, shadow_price, abs(flow_mw) - limit_mw))
     limits = defaultdict[int, list[LimitResult]](list)
     for start_ms, kind, name, flow_mw, limit_mw, shadow_price, beyond_mw in rows:

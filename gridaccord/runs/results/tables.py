@@ -605,16 +605,17 @@ TABLES = (
     FAULTS,
 )
 """The tables that follow from a run's ledgers and events."""
+ROOM_OF = "room of "
 OUTAGES = Table(
     "outages",
     "interval and limit that binds after an outage",
     (
         _INTERVAL,
-        Column("outage", _TEXT, "", "id of the branch that fails"),
-        Column("branch", _TEXT, "", "id of the branch that is then full"),
+        Column("outage", _TEXT, "", "id of the branch that fails, `unit-ID`, `link-ID`, or the outage's name"),
+        Column("branch", _TEXT, "", "id of the branch that is then full, or `room of unit-ID` for a responder"),
         Column("factor", _REAL, "per unit", "share of the failing branch's flow that moves to the full branch"),
-        Column("flow_mw", _REAL, "MW", "flow of the full branch after the outage"),
-        Column("limit_mw", _REAL, "MW", "its emergency rating"),
+        Column("flow_mw", _REAL, "MW", "flow of the full branch after the outage, or the responder's pick-up"),
+        Column("limit_mw", _REAL, "MW", "its emergency rating, or its room"),
         Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving per hour if this rating were 1 MW higher"),
         Column(
             "outage_cost_eur",
