@@ -340,8 +340,8 @@ class Hub:
         region has to object.
 
         A proven optimum that uses a link both ways closes one direction for the following rounds. Each closure thus
-        follows from agreed integers, and no node can choose it. In the same way, a proven optimum whose room is too dear
-        lowers the weight of room.
+        follows from agreed integers, and no node can choose it. In the same way, a proven optimum whose room is too
+        dear lowers the weight of room.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
