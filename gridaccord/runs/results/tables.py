@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from itertools import islice
@@ -605,16 +605,17 @@ TABLES = (
     FAULTS,
 )
 """The tables that follow from a run's ledgers and events."""
+ROOM_OF = "room of "
 OUTAGES = Table(
     "outages",
     "interval and limit that binds after an outage",
     (
         _INTERVAL,
-        Column("outage", _TEXT, "", "id of the branch that fails"),
-        Column("branch", _TEXT, "", "id of the branch that is then full"),
+        Column("outage", _TEXT, "", "id of the branch that fails, `unit-ID`, `link-ID`, or the outage's name"),
+        Column("branch", _TEXT, "", "id of the branch that is then full, or `room of unit-ID` for a responder"),
         Column("factor", _REAL, "per unit", "share of the failing branch's flow that moves to the full branch"),
-        Column("flow_mw", _REAL, "MW", "flow of the full branch after the outage"),
-        Column("limit_mw", _REAL, "MW", "its emergency rating"),
+        Column("flow_mw", _REAL, "MW", "flow of the full branch after the outage, or the responder's pick-up"),
+        Column("limit_mw", _REAL, "MW", "its emergency rating, or its room"),
         Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving per hour if this rating were 1 MW higher"),
         Column(
             "outage_cost_eur",
@@ -987,6 +988,18 @@ OPTIONAL_TABLES = (
         ),
     ),
     Table(
+        "pickup_shares",
+        "interval and unit that picks up lost power, if `security` has units or links and the folder has all regions",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            Column("share", _REAL, "", "its share in the pick-up; the shares of an interval sum to 1"),
+            Column("min_mw", _REAL, "MW", "the lowest power that it may have after an outage"),
+            Column("max_mw", _REAL, "MW", "the highest power that it may have after an outage"),
+        ),
+    ),
+    Table(
         "taps",
         "interval and tap changer in a feeder, with the key `voltage`",
         (_INTERVAL, _REGION, _BRANCH[0], Column("position", _REAL, "", "the position that the schedule states")),
@@ -1143,9 +1156,10 @@ def _shown(values: Iterable[Any], column: Column) -> list[Any]:
     return [value and real_bus(value) for value in values] if column.name in ("bus", "site") else list(values)
 
 
-def is_of_load_site(table: str, row: Row) -> bool:
-    """Return whether a row is about the bus or the branch of a load site, which tables leave out."""
-    return table in _PLACE_OF_ELEMENT and str(row[_PLACE_OF_ELEMENT[table]]).endswith(LOAD_SITE)
+def is_of_added_site(table: str, row: Row, terminals: Container[str]) -> bool:
+    """Return whether a row is about the bus or the branch of a load site or a terminal, which tables leave out."""
+    element = str(row[_PLACE_OF_ELEMENT[table]]) if table in _PLACE_OF_ELEMENT else ""
+    return element.endswith(LOAD_SITE) or element in terminals
 
 
 def _data(table: Table, rows: Sequence[Row]) -> pa.Table:

@@ -59,7 +59,7 @@ from gridaccord.runs.results.tables import (
     TABLES,
     PackedRows,
     Row,
-    is_of_load_site,
+    is_of_added_site,
     packed_rows,
     write_rows,
 )
@@ -68,7 +68,7 @@ from gridaccord_base.grouping import grouped
 from topology.ac.feeder_flow import ONE_PU
 from topology.arrays import FloatArray, to_whole
 from topology.dc import Control, DcNetwork
-from topology.grid import ELECTRICITY, INSIDE, LOAD_SITE
+from topology.grid import ELECTRICITY, INSIDE, LOAD_SITE, TERMINAL
 from topology.regions import tie_name
 from topology.units import W_PER_MW
 
@@ -103,6 +103,7 @@ def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
     stores = RunFolder(record.folder.path).stores()
     identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.histories}
     figures = RunFigures(record, costs, has_case=case.is_known)
+    terminals = {terminal.id for grid in record.folder.grids for terminal in grid.network.terminals}
     for parts in (
         _rows_of_run(record, case),
         _rows_of_regions(record, case, identities),
@@ -114,7 +115,7 @@ def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
         for name, rows in parts:
             for row in rows:
                 figures.add(name, row)
-                if not is_of_load_site(name, row):
+                if not is_of_added_site(name, row, terminals):
                     yield name, row
 
 
@@ -161,6 +162,7 @@ def _rows_of_grid(record: RunRecord, costs: Costs | None, identities: Identities
             yield "prices", (row for row in prices if row[1] not in silent)
             yield "flows", (row for row in _flow_rows(then, outcome) if row[4] not in silent)
             yield "tie_lines", _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
+            yield "pickup_shares", _share_rows(then, outcome)
     if folder.is_apart:
         yield from own_rows(folder, record.hub, of_hub, identities, {feeder.name for feeder in record.feeders})
         yield from own_feeder_rows(record, identities)
@@ -233,6 +235,15 @@ def _dispatch_rows(
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
 
 
+def _share_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    total = sum(responder.share for responder in outcome.shares.responders)
+    for responder in outcome.shares.responders:
+        region = record.regions[record.study.grid.region_of_bus[record.study.site(responder.terminal)]]
+        resource = responder.terminal.removesuffix(TERMINAL)
+        range_mw = _mw(responder.lowest_w), _mw(responder.highest_w)
+        yield (_start_ms(outcome.interval), region.name, resource, responder.share / total, *range_mw)
+
+
 def _feeder_rows(record: RunRecord) -> TableParts:
     for region, interval, network in _networks(record):
         if stated := stated_voltages(network, [region.schedules[interval].schedule]):
@@ -264,14 +275,13 @@ def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
 
 def _region_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identities) -> Iterator[Row]:
     whole = record.study.grid
+    terminals = {terminal.id for terminal in whole.network.terminals}
     for number, (region, grid) in enumerate(zip(record.regions, whole.regions, strict=True)):
         # The network of a bidding feeder also has its parent's bus.
         buses = grid.buses[whole.region_of_bus[grid.buses] == number].tolist()
-        electric = [
-            bus
-            for bus in buses
-            if whole.network.carriers[bus] == ELECTRICITY and not whole.network.bus_ids[bus].endswith(LOAD_SITE)
-        ]
+        ids = whole.network.bus_ids
+        real = (bus for bus in buses if not ids[bus].endswith(LOAD_SITE) and ids[bus] not in terminals)
+        electric = [bus for bus in real if whole.network.carriers[bus] == ELECTRICITY]
         lmps = outcome.price[electric or buses]
         yield region_row(region, grid.network, outcome.interval, lmps.tolist(), identities[region.name])
 
