@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import lru_cache
+
 import numpy as np
 
 from topology.ac.circuit import Circuit
 from topology.ac.feeder_loads import beyond_watt, dependent_va
-from topology.ac.newton import Solution, solve
+from topology.ac.newton import NoSolutionError, Solution, solve
 from topology.arrays import ComplexArray, FloatArray, IntArray
 from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
 from topology.grid import UnitData
@@ -14,20 +18,49 @@ from topology.units import RATIO_BITS, W_PER_MW
 
 ONE_PU = float(1 << PU_BITS)
 Watts = FloatArray | IntArray
+_MOST_KNOWN_CIRCUITS = 1024
+
+
+@dataclass(frozen=True)
+class _Wiring:
+    """A feeder as the key of a cache. Its models in all intervals are equal, unless they switch or change a tap."""
+
+    key: tuple[object, ...]
+    feeder: Feeder = field(compare=False)
+
+    @staticmethod
+    def of(feeder: Feeder) -> _Wiring:
+        arrays = feeder.ends, feeder.series_va, feeder.end_fine, feeder.turns, feeder.shunt_fine
+        key = feeder.bus_ids, feeder.branch_ids, feeder.held_pu, *(array.tobytes() for array in arrays)
+        return _Wiring(key, feeder)
+
+
+@lru_cache(maxsize=_MOST_KNOWN_CIRCUITS)
+def _circuit_at_no_load(wiring: _Wiring) -> tuple[Circuit, Solution | None]:
+    """Return a feeder's circuit, and any solution without power. This first guess needs no earlier dispatch."""
+    feeder = wiring.feeder
+    series_mva = as_complex(feeder.series_va) / W_PER_MW
+    end_mva, shunt_mva = (as_complex(one) / (W_PER_MW << SHUNT_BITS) for one in (feeder.end_fine, feeder.shunt_fine))
+    from_bus, to_bus = feeder.ends
+    ratio = ONE_PU / as_complex(feeder.turns)
+    circuit = Circuit(feeder.bus_ids, feeder.branch_ids, from_bus, to_bus, series_mva, ratio, end_mva, shunt_mva)
+    with suppress(NoSolutionError):
+        return circuit, solve(circuit, np.zeros_like(shunt_mva), _held_head(feeder))
+    return circuit, None
+
+
+def _held_head(feeder: Feeder) -> dict[int, UnitData]:
+    return {0: UnitData(feeder.held_pu / ONE_PU)}
 
 
 class FeederFlow:
     """Solves one feeder. `limit` has an entry for each of its bounds, in pu or in VA."""
 
     def __init__(self, feeder: Feeder) -> None:
-        self.feeder, self._holds = feeder, {0: UnitData(feeder.held_pu / ONE_PU)}
-        series_mva = as_complex(feeder.series_va) / W_PER_MW
-        end_mva, shunt_mva = (
-            as_complex(one) / (W_PER_MW << SHUNT_BITS) for one in (feeder.end_fine, feeder.shunt_fine)
-        )
-        ids, (tails, heads), ratio = (feeder.bus_ids, feeder.branch_ids), feeder.ends, ONE_PU / as_complex(feeder.turns)
-        self.circuit = Circuit(*ids, tails, heads, series_mva, ratio, end_mva, shunt_mva)
-        limit = np.append(feeder.limit_pu / ONE_PU, np.tile(feeder.rating_va, 2))
+        self.feeder = feeder
+        self._holds = _held_head(feeder)
+        self.circuit, self._no_load = _circuit_at_no_load(_Wiring.of(feeder))
+        limit = np.concatenate([feeder.limit_pu.ravel() / ONE_PU, feeder.rating_va, feeder.rating_va])
         self.sign: FloatArray = np.where(feeder.kinds == LOWER, -1.0, 1.0)
         self.limit: FloatArray = np.where(feeder.is_limited, limit, self.sign * np.inf)
 
@@ -46,7 +79,7 @@ class FeederFlow:
         if self.feeder.load_model is not None:
             dependent_mva = np.asarray(as_complex(dependent_va(self.feeder, demand_w)) / W_PER_MW, dtype=complex)
         power_mva = np.asarray(power_va / W_PER_MW, dtype=complex)
-        return solve(self.circuit, power_mva, self._holds, start=start, dependent_mva=dependent_mva)
+        return solve(self.circuit, power_mva, self._holds, start=start or self._no_load, dependent_mva=dependent_mva)
 
     def phasors(self, solution: Solution) -> ComplexArray:
         """Return the voltage in pu, or the current in VA, that each bound limits."""
