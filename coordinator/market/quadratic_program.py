@@ -26,12 +26,15 @@ _CAUTIOUS_STEP_SHARE = 0.9
 _LEAST_GAIN_PER_MWH = 2e-4
 _RELATIVE_ERROR = 2.0**-21
 _MOST_HASTY_STEPS = 50
+_STALLED_TOLERANCE = 1e-8
+"""A hasty attempt that stalls is good enough if its residuals and its gap are below this."""
 
 
 class _Attempt(NamedTuple):
     step_share: float
     most_steps: int
     refines_steps: bool
+    equilibrates: bool = True
 
 
 def quadratic_optimum(
@@ -41,6 +44,7 @@ def quadratic_optimum(
     unit_w: float = POWER_UNIT_W,
     *,
     is_hasty: bool = False,
+    equilibrates: bool = True,
 ) -> tuple[FloatArray, FloatArray]:
     """Return the columns that minimize cost @ x + x @ hessian @ x / 2, and the duals of the rows. Raises SolverError.
 
@@ -49,6 +53,9 @@ def quadratic_optimum(
 
     If it `is_hasty`, the solver first tries without refining each step, which takes half the time. It must reach the
     same tolerance. The last digits differ, so the hub does without.
+
+    Unless it `equilibrates`, a hasty attempt does not scale the program. Scaling divides all costs by the largest
+    penalty, and the solver's regularization then swamps a small curvature.
     """
     import clarabel  # It loads LAPACK, which only markets with losses need.
 
@@ -77,13 +84,17 @@ def quadratic_optimum(
     limits = np.concatenate([upper, upper, -lower])[is_kept]
     usual = _Attempt(settings.max_step_fraction, settings.max_iter, refines_steps=True)
     hasty = usual._replace(most_steps=min(usual.most_steps, _MOST_HASTY_STEPS), refines_steps=False)
+    hasty = hasty._replace(equilibrates=equilibrates)
     # Its longest steps can make the solver circle near the bounds. Shorter ones then converge.
     for attempt in (*[hasty] * is_hasty, usual, usual._replace(step_share=_CAUTIOUS_STEP_SHARE)):
-        settings.max_step_fraction, settings.max_iter, settings.iterative_refinement_enable = attempt
+        settings.max_step_fraction, settings.max_iter, settings.iterative_refinement_enable = attempt[:3]
+        settings.equilibrate_enable = attempt.equilibrates
         solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
         optimum = np.array(solution.x) * size
         # An almost solved program is within 1e-4 of its optimum, which is enough for a guide.
-        is_near = solution.status == clarabel.SolverStatus.AlmostSolved and attempt.refines_steps
+        gap = abs(solution.obj_val - solution.obj_val_dual) / max(abs(solution.obj_val), 1)
+        is_exact = not attempt.equilibrates and max(solution.r_prim, solution.r_dual, gap) < _STALLED_TOLERANCE
+        is_near = solution.status == clarabel.SolverStatus.AlmostSolved and (attempt.refines_steps or is_exact)
         if (is_near or solution.status == clarabel.SolverStatus.Solved) and np.isfinite(optimum).all():
             break
     else:

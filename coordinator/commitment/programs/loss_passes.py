@@ -36,6 +36,10 @@ class LossPasses:
     def _cost_of_move(self, flows_w: Sequence[FloatArray]) -> float:
         return sum(series.cost_of_move(to_whole(flow_w)) for series, flow_w in zip(self._series, flows_w, strict=True))
 
+    def count_anew(self) -> None:
+        """Allow the full number of passes again, as for another market. Otherwise they would end with rough losses."""
+        self._moves.count = 0
+
     def is_jumping(self, flows_w: Sequence[FloatArray]) -> bool:
         """Return whether the passes need the curvature, given the flows of each period without it."""
         return self._moves.need_curvature(self._cost_of_move(flows_w))
@@ -134,7 +138,7 @@ class LossPasses:
         of_angles = all_flows.T @ sp.diags(curvature * unit_w) @ all_flows
         hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), of_angles])))
         size_w = max(np.abs(by_period).max(), unit_w)
-        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w, is_hasty=True)
+        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w, is_hasty=True, equilibrates=False)
         angles = np.split(columns[width:], np.cumsum([*map(len, sides)])[:-1])
         for period, by_angle, angle in zip(periods, flows, angles, strict=True):
             series = self._series[period]
