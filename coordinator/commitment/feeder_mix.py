@@ -35,6 +35,8 @@ from topology.dc import DcNetwork
 _GAP = 0.001
 """The gap of a day that is neither small nor large. It is half the usual one, as the answers take most time."""
 _HIDDEN_SHARE = 0.1
+_ROUGH_SHARE = 0.05
+"""To compare commitments, their costs need to be right only within this share of the search's tolerance."""
 _MOST_SEARCHES = 4
 _MOST_ROUNDS = 60
 _MOST_PRICINGS = 4
@@ -76,6 +78,7 @@ def mixed_day(
     """Plan checked days, which are sorted by region and lack these feeders. Raises InfeasibleError, SolverError."""
     mixing = _Mixing(days, networks, feeders, ask, rules)
     costs: list[tuple[float, Commitment]] = []
+    best = np.inf
     bound = -np.inf
     decided: Commitment = {}
     regions = [day.region for day in days]
@@ -87,16 +90,14 @@ def mixed_day(
         decided = search.commitment(searched)
         if any(decided == tried for _, tried in costs):
             break
-        costs.append((mixing.settle(decided), decided))
-        best = min(cost for cost, _ in costs)
+        cost = mixing.settle(decided, _ROUGH_SHARE * search.tolerance, best)
+        costs.append((cost, decided))
+        best = min(best, cost)
         # A further search can close only that part of the gap which the sketches have hidden from this one.
         if best - bound <= search.tolerance or best - searched.cost <= _HIDDEN_SHARE * search.tolerance:
             break
-    if costs:
-        decided = min(costs, key=lambda tried: tried[0])[1]
-    else:
-        decided = dict.fromkeys(regions, ())
-        mixing.settle(decided)
+    decided = min(costs, key=lambda tried: tried[0])[1] if costs else dict.fromkeys(regions, ())
+    mixing.settle(decided)
     return mixing.priced(decided, bound if has_units else np.inf)
 
 
@@ -127,6 +128,7 @@ class _Mixing:
         self._answers: list[tuple[int, Answer]] = []
         """Each answer that has been worth mixing, with the place of its feeder."""
         self._cuts: list[Mapping[str, Cut]] = []
+        self._tried: list[Commitment] = []
 
     def search(self) -> Search:
         """Return a search on the sketches, with all cuts so far."""
@@ -137,24 +139,32 @@ class _Mixing:
             effort = effort._replace(gap=_GAP)
         return Search(grid.disclosures, {}, regions, self._rules, effort, quiet, grid, self._add_sketches)
 
-    def settle(self, decided: Commitment) -> float:
-        """Ask until no answer gains under a commitment. Return the cost of the best mix."""
+    def settle(self, decided: Commitment, allowed_excess: float = 0.0, rival_cost: float = np.inf) -> float:
+        """Ask until no answer gains under a commitment. Return the cost of the best mix.
+
+        Stop early once that cost is within `allowed_excess` of the least, or can no longer fall below `rival_cost`.
+        """
         outline = self._program(decided)
         sketches = self._add_sketches(outline)
-        outline.relaxed()
-        self._answers += self._asked(self._prices(outline), sketches)
+        if decided not in self._tried:
+            self._tried.append(decided)
+            outline.relaxed()
+            self._answers += self._asked(self._prices(outline), sketches)
         mix = _MixProgram(self._program(decided), self._site, self._feeders)
         for _ in range(_MOST_ROUNDS):
             cost = mix.solve(self._answers).cost
             prices = self._prices(mix.day)
+            least_cost = outline.relaxed().cost
+            gap = cost - least_cost
+            if least_cost >= rival_cost or (allowed_excess and gap < allowed_excess):
+                break
             # The prices of a mix jump from round to round, and those of the sketches steady them.
-            gap = cost - outline.relaxed().cost
             if gap > _tolerance(cost):
                 steady = self._prices(outline)
                 midway = {head: (own + steady[head]) / 2 for head, own in prices.items()}
                 if self._keep(prices, self._asked(midway, sketches)) > _SMOOTHED_GAIN_SHARE * gap:
                     continue
-            if self._keep(prices, self._asked(prices, sketches)) <= _tolerance(cost):
+            if self._keep(prices, self._asked(prices, sketches)) <= max(_tolerance(cost), allowed_excess):
                 break
         return cost
 

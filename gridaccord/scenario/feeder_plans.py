@@ -127,8 +127,9 @@ class _MixedDays:
             at_heads = {name: prices[feeder.head] for name, feeder in self._feeders.items()}
             return for_each_feeder(FeederDay.answer, [*feeders], lambda name: (feeders[name], at_heads[name]))
 
+        most_export_mw = for_each_feeder(FeederDay.most_export_mw, [*feeders], lambda name: (feeders[name],))
         sketched = [
-            SketchedFeeder(name, feeder.parent, feeder.head, feeders[name].sketch())
+            SketchedFeeder(name, feeder.parent, feeder.head, feeders[name].sketch(most_export_mw[name]))
             for name, feeder in self._feeders.items()
         ]
         mix = mixed_day(inputs, self._networks[rows], sketched, ask, self._rules)

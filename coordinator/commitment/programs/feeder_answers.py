@@ -10,6 +10,7 @@ import numpy as np
 from coordinator.commitment.model import Worth
 from coordinator.commitment.programs.look_ahead import LookAhead, Plan
 from coordinator.commitment.programs.periods import Period, PlacedStore, StoreLimits
+from coordinator.market.linear_program import Solution
 from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
@@ -46,20 +47,43 @@ class AnsweringProgram(LookAhead):
         self._parent = np.array([columns[period.steps.width_w.argmax()] for columns, period in steps])
         self._fixed_cost = sum(period.steps.offset_micro_per_h / MICRO * period.weight_h for period in periods)
         self._price_per_mwh = np.full(len(periods), np.nan)
+        self._has_answered = False
+        self._powers = np.append(self._stores.charge, self._stores.discharge)
+        self._most_power_mw = self._program.variables.high[self._powers]
+
+    def most_export_mw(self) -> FloatArray:
+        """Return the most that the grid lets out in each period, if the stores always have the energy for it."""
+        free = np.append(self._stores.missing, self._stores.overflow)
+        cost, _, high = self._program.variables
+        usual = cost[free], high[free]
+        cost[free] = 0
+        high[free] = np.inf
+        self._update(free)
+        self._set_prices(np.full(len(self._parent), self._rules.price_cap_micro_per_mwh / MICRO))
+        export_mw = self._export_mw(self._solve(is_estimate=False))
+        cost, _, high = self._program.variables
+        cost[free], high[free] = usual
+        self._update(free)
+        return export_mw
 
     def answer(self, price_per_mwh: FloatArray) -> Answer:
         """Return the schedule that earns most at these prices."""
-        is_first = not self._is_loaded
+        is_first = not self._has_answered
+        self._has_answered = True
         self._set_prices(price_per_mwh)
         if is_first:
             self.plan()
         solution = self._solution if is_first else self._solve(is_estimate=False)
         values = solution.columns * self._unit_mw
-        cost, _, high = self._program.variables
+        cost = self._program.variables.cost
         own_cost = values @ np.concatenate([cost, *self._later_costs]) - cost[self._parent] @ values[self._parent]
         power_mw = np.sum([values[columns] * sign for columns, sign in self._stores.power_terms], axis=0)
-        export_mw = high[self._parent] / 2 - values[self._parent]
-        return Answer(export_mw, float(own_cost) * self._mean_weight_h + self._fixed_cost, power_mw * W_PER_MW)
+        total_cost = float(own_cost) * self._mean_weight_h + self._fixed_cost
+        return Answer(self._export_mw(solution), total_cost, power_mw * W_PER_MW)
+
+    def _export_mw(self, solution: Solution) -> FloatArray:
+        middle_mw = self._program.variables.high[self._parent] / 2
+        return np.asarray(middle_mw - solution.columns[self._parent] * self._unit_mw)
 
     def plan_at(self, price_per_mwh: FloatArray) -> Plan:
         """Return an optimum at these prices, with the LMPs and the water values that follow from them."""
@@ -72,4 +96,12 @@ class AnsweringProgram(LookAhead):
         # The set points that have settled for the last answer also serve the same prices.
         if not np.allclose(price_per_mwh, self._price_per_mwh, rtol=0, atol=_SAME_PER_MWH):
             self._grid.renew_feeders()
+            self._open_both_directions()
         self._price_per_mwh = price_per_mwh
+
+    def _open_both_directions(self) -> None:
+        """A store that would have wasted energy at earlier prices has got one direction. It need not keep that."""
+        high = self._program.variables.high
+        if (closed := self._powers[high[self._powers] < self._most_power_mw]).size:
+            high[self._powers] = self._most_power_mw
+            self._update(closed)

@@ -1,7 +1,8 @@
 """The sketch of the feeders at one head: a single bus with their summed offers, and a few summed stores.
 
-A sketch can do all that its feeders can, and at no higher cost. So a search on sketches gives a true bound. It lacks
-their limits and losses, but each round of answers gives it a cut: at those prices, it earns no more than they do.
+A sketch can do all that its feeders can, and at no higher cost. So a search on sketches gives a true bound. Of their
+limits and losses, it knows only the most export. But each round of answers gives it a cut: at those prices, it earns no
+more than they do.
 """
 
 from __future__ import annotations
@@ -24,12 +25,13 @@ _BEST_IF_HIGH = ("charge_efficiency", "discharge_efficiency", "kept")
 
 
 class Sketch(NamedTuple):
-    """What one feeder states: its offers in each period, and its stores. No line or bus of it is used."""
+    """What one feeder states: its offers and its most export in each period, and its stores. It shows no line."""
 
     periods: Sequence[Period]
     limits: StoreLimits
     initial_wh: FloatArray
     terminal: Sequence[Worth]
+    most_export_mw: FloatArray
 
 
 class Cut(NamedTuple):
@@ -50,8 +52,7 @@ class SketchColumns:
     def __init__(self, program: Program, rows: Sequence[int], sketches: Sequence[Sketch], rules: MarketRules) -> None:
         self._program = program
         self._export = np.array(program.columns_in(rows, 1.0))
-        endless = np.full(len(rows), np.inf)
-        program.bound(self._export, -endless, endless)
+        most_mw = np.sum([sketch.most_export_mw for sketch in sketches], axis=0)
         first = program.column_count
         stores = self._add_stores(sketches, rules)
         for number, export in enumerate(self._export.tolist()):
@@ -62,6 +63,9 @@ class SketchColumns:
             # The offers of converters and of other carriers add any part of their power to the export, or take it.
             doubt_mw = sum(period.steps.width_w.sum() for period in periods if period.network.conversions.ids) / MILLION
             program.row([*terms, (export, -1.0)], taken_mw - doubt_mw, taken_mw + doubt_mw)
+            # A sketch has no losses that could take a part of its fixed power.
+            most_mw[number] = max(most_mw[number], -taken_mw)
+        program.bound(self._export, np.full(len(rows), -np.inf), most_mw)
         periods = [period for sketch in sketches for period in sketch.periods]
         program.column(1, 1, sum(period.steps.offset_micro_per_h * period.weight_h for period in periods) / MILLION)
         # What the feeders cost beyond their sketch.

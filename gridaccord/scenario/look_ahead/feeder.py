@@ -85,11 +85,15 @@ class FeederDay:
     levels: Sequence[int]
     terminal: Sequence[Worth]
 
-    def sketch(self) -> Sketch:
+    def most_export_mw(self) -> FloatArray:
+        """Raises SolverError."""
+        return self._program.most_export_mw()
+
+    def sketch(self, most_export_mw: FloatArray) -> Sketch:
         horizon = self.horizon
         periods = [horizon.period(number, None) for number in horizon.numbers]
         limits = store_limits([site.store for site in horizon.sites], horizon.numbers)
-        return Sketch(periods, limits, np.array(self.levels) / UNITS_PER_WH, self.terminal)
+        return Sketch(periods, limits, np.array(self.levels) / UNITS_PER_WH, self.terminal, most_export_mw)
 
     @cached_property
     def _program(self) -> AnsweringProgram:
