@@ -2,6 +2,7 @@
 
 One look-ahead over the whole grid grows much faster than the number of feeders with voltages or losses. Here, each
 feeder solves only its own grid, and `feeder_mix` finds the prices at which all answers fit the market above them.
+The stores at a bus above the feeders answer too, as a feeder without lines.
 """
 
 from __future__ import annotations
@@ -9,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
+
+import numpy as np
 
 from actors.fleet.plan import MILLION, Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels
@@ -30,6 +33,7 @@ from gridaccord.scenario.market_model import Expectation, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.store_sites import StoreSite
 from gridaccord_base.grouping import grouped
+from topology.bidding_feeders import BiddingFeeder
 from topology.dc import DcNetwork
 from topology.grid import feeder_resource
 
@@ -52,16 +56,20 @@ def with_planned_feeder_stores(market: ScenarioMarket) -> ScenarioMarket:
 
 
 def _can_answer(market: ScenarioMarket, regions: Collection[str]) -> bool:
-    """Return whether the `regions` with stores are too many for one program, and answers can state all their needs."""
+    """Return whether the feeders among the `regions` are too many for one program, and all stores can answer."""
     grid = market.case.grid
-    if len(regions) < _LEAST_FEEDERS or not (grid.voltage or grid.losses):
+    count = sum(feeder.name in regions for feeder in market.bidding_feeders)
+    if count < _LEAST_FEEDERS or not (grid.voltage or grid.losses):
         return False
     upper = market.upper
     if market.ahead or market.case.budgets or len(upper.heads) < len(upper.feeders):
         return False
-    if any(site.store.is_price_taker or site.bus not in upper.feeder_sites for site in market.parameters.stores):
+    # A store that answers for its bus alone would keep no margin to the limits of a feeder around it.
+    with_voltages = {bus for circuit in market.network_of(grid).feeders for bus in circuit.bus_ids[1:]}
+    in_other_feeders = (market.of_hub.feeder_sites | with_voltages) - upper.feeder_sites
+    if any(site.store.is_price_taker or site.bus in in_other_feeders for site in market.parameters.stores):
         return False
-    return len(regions) * len(market.intervals) <= _MOST_FEEDER_INTERVALS
+    return count * len(market.intervals) <= _MOST_FEEDER_INTERVALS
 
 
 def _mixed_plan(market: ScenarioMarket, numbers: range, sites: Sequence[StoreSite], ends: Mapping[str, Any]) -> Excerpt:
@@ -81,13 +89,14 @@ class _MixedDays:
     def __init__(
         self, market: ScenarioMarket, numbers: range, sites: Sequence[StoreSite], ends: Mapping[str, Any]
     ) -> None:
-        sites_in = grouped((market.region_of_site[site.bus], site) for site in sites)
+        feeder_of = {site.bus: _answering_feeder(market, site.bus) for site in sites}
+        sites_in = grouped((feeder_of[site.bus].name, site) for site in sites)
         expect_feeders(len(sites_in))
         self._numbers = numbers
         self._rules = market.parameters.rules
-        self._feeders = {feeder.name: feeder for feeder in market.upper.feeders if feeder.name in sites_in}
+        self._feeders = {feeder.name: feeder for feeder in feeder_of.values()}
         self._horizons = _horizons(market, numbers, sites_in)
-        above = _without_stores(market.during(numbers), frozenset(sites_in))
+        above = _without_stores(market.during(numbers), frozenset(sites_in.keys() & market.upper.top_feeder_of.keys()))
         self._planner = DayPlanner(above)
         self._networks = _upper_networks(above)
         self.days = above.days
@@ -106,7 +115,7 @@ class _MixedDays:
         if stops[0] == self._numbers.stop:
             values = {name: horizon.terminal_values(stops, (), ends) for name, horizon in horizons.items()}
         else:
-            prices = _head_prices(above)
+            prices = _head_prices(above, dict.fromkeys(feeder.head for feeder in self._feeders.values()))
 
             def arguments(name: str) -> tuple[Any, ...]:
                 return horizons[name], stops, prices[self._feeders[name].head], ends
@@ -178,24 +187,37 @@ class _MixedDays:
                 self.targets[site.store.name] += targets[:count]
 
 
+def _answering_feeder(market: ScenarioMarket, bus: str) -> BiddingFeeder:
+    """Return the feeder that answers for a store at a bus. A bus above the feeders gets one of its own."""
+    region = market.region_of_site[bus]
+    return market.upper.top_feeder_of.get(region) or BiddingFeeder(f"at bus {bus}", region, bus)
+
+
 def _horizons(
     market: ScenarioMarket, numbers: range, sites_in: Mapping[str, Sequence[StoreSite]]
 ) -> dict[str, FeederHorizon]:
     intervals = market.intervals[numbers.start : numbers.stop]
     networks = [*map(market.upper.feeder_networks, networks_of(market.case.grid, intervals, market.network_of))]
     offers = [_by_region(market, market.expected_offers(number)) for number in numbers]
+    place_of = {feeder.name: place for place, feeder in enumerate(market.upper.feeders)}
+
+    def own_networks(name: str) -> list[DcNetwork]:
+        if name in place_of:
+            return [of_interval[place_of[name]] for of_interval in networks]
+        none = np.zeros(0, dtype=np.int64)
+        return [DcNetwork(name, (sites_in[name][0].bus,), (), (), none, none, none, none, none, none)] * len(numbers)
+
     return {
-        feeder.name: FeederHorizon(
+        name: FeederHorizon(
             numbers,
             intervals[0].duration_s,
             [timed.hours for timed in intervals],
-            [of_interval[place] for of_interval in networks],
-            [of_interval.get(feeder.name, []) for of_interval in offers],
-            sites_in[feeder.name],
+            own_networks(name),
+            [of_interval.get(name, []) for of_interval in offers],
+            sites,
             market.parameters.rules,
         )
-        for place, feeder in enumerate(market.upper.feeders)
-        if feeder.name in sites_in
+        for name, sites in sites_in.items()
     }
 
 
@@ -220,11 +242,11 @@ def _upper_networks(market: ScenarioMarket) -> list[DcNetwork]:
     return [upper_of[id(network)] for network in whole]
 
 
-def _head_prices(market: ScenarioMarket) -> Forecast:
+def _head_prices(market: ScenarioMarket, heads: Collection[str]) -> Forecast:
     """Return the prices at the heads without stores and commitment, and without the limits of feeders."""
     rough = replace(market, rough_feeders=frozenset(feeder.name for feeder in market.upper.feeders))
     networks = _upper_networks(rough)
     position = {site: place for place, site in enumerate(networks[0].site_ids)}
     offers = map(rough.upper.offers, networks, map(rough.offers, range(len(networks))))
     books = (build_book(of_interval, {}, position, market.parameters.rules) for of_interval in offers)
-    return local_prices(networks, books, dict.fromkeys(rough.upper.heads.values()), market.parameters.rules)
+    return local_prices(networks, books, heads, market.parameters.rules)

@@ -1,12 +1,17 @@
 """Feeders with roofs, batteries and voltages: their curves, their answers to prices, and their workers."""
 
+from dataclasses import replace
+
+import numpy as np
 import pandas as pd
 import pytest
 import ray
 
 import gridaccord as ga
 from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.commitment.turn.search import Search
 from gridaccord.scenario import feeder_plans
+from gridaccord.scenario.look_ahead.feeder import FeederDay
 from gridaccord.simulation.feeder_clearing import FeederClearing
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.studies.tasks.holders import Holders
@@ -159,6 +164,63 @@ def test_the_answers_correct_a_sketch_that_lacks_the_voltage_limit(lane, peak_mw
     answered, joint = answered_and_joint(given, monkeypatch)
     assert answered.dispatch["gas"].tolist() == pytest.approx([0, 0, gas_mw], abs=1e-4)
     assert answered.prices["town"].tolist() == pytest.approx(joint.prices["town"].tolist(), abs=0.05)
+
+
+def recorded(monkeypatch, kind, method):
+    """Return a list that gets the object of each call of a method."""
+    called = []
+    original = getattr(kind, method)
+    monkeypatch.setattr(kind, method, lambda instance, *given: called.append(instance) or original(instance, *given))
+    return called
+
+
+@pytest.mark.parametrize(("efficiency", "peak_mw", "search_count"), [(0.81, 100.6, 1), (0.25, 100.25, 2)])
+def test_a_sketch_knows_the_limit_of_export_and_learns_that_of_import(
+    lane, efficiency, peak_mw, search_count, monkeypatch
+):
+    """Each lane lets 40 kW in or out. At the low efficiency, two hours of that give back only about 20 kW."""
+    pd.read_csv(lane / "series.csv").assign(**{"available:roof": 0}).to_csv(lane / "series.csv", index=False)
+    battery = BATTERY | {"power_mw": 0.08, "energy_mwh": 0.2, "efficiency": efficiency}
+    feeders = [{"case": lane, "buses": ["town"], "copies": 10}]
+    case = with_a_start(town(demand_mw=(50, 50, peak_mw)))
+    searches = recorded(monkeypatch, Search, "best")
+    result = ga.Study(case, feeders=feeders, batteries=[battery], voltage=True, commitment=True).simulate(workers=1)
+    assert result.dispatch["gas"].tolist() == pytest.approx([0, 0, 30], abs=1e-4)
+    assert len(searches) == search_count
+
+
+@pytest.mark.parametrize("losses", [False, True])
+def test_an_answer_does_not_depend_on_the_earlier_prices(lane, losses, monkeypatch):
+    """At the first prices, a full battery would burn energy. The later ones take more than 16 passes in all."""
+    monkeypatch.setattr(feeder_plans, "_LEAST_FEEDERS", 1)
+    days = recorded(monkeypatch, FeederDay, "most_export_mw")
+    feeders = [{"case": lane, "buses": ["town"]}]
+    battery = BATTERY | {"energy_mwh": 0.02, "efficiency": 0.81}
+    ga.Study(town(), feeders=feeders, batteries=[battery], voltage=True, losses=losses).simulate(workers=1)
+    used = replace(days[0])
+    used.answer(np.array([-50.0, -50, -50]))
+    for prices in np.random.default_rng(0).uniform(10, 100, (12, 3)):
+        later, first = (
+            prices @ one.export_mw - one.cost for one in (used.answer(prices), replace(used).answer(prices))
+        )
+        assert later == pytest.approx(first, abs=0.005)
+
+
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}], ids=["plain", "committed"])
+def test_a_battery_above_the_feeders_answers_too(lane, keys, monkeypatch):
+    """Coal lacks 5.16 MW in the last hour. The lanes give 0.3 MW, and the town's battery sets the price: 40 / 0.8."""
+    large = {"name": "large", "bus": "town", "power_mw": 10, "energy_mwh": 20, "initial": 0, "efficiency": 0.8}
+    case = town(demand_mw=(50, 50, 105.1))
+    feeders = [{"case": lane, "buses": ["town"], "copies": 10}]
+    days = recorded(monkeypatch, FeederDay, "most_export_mw")
+    given = ga.Study(
+        with_a_start(case) if keys else case, feeders=feeders, batteries=[BATTERY, large], voltage=True, **keys
+    )
+    answered, _ = answered_and_joint(given, monkeypatch)
+    assert len(days) == 11
+    assert answered.dispatch["gas"].tolist() == [0, 0, 0]
+    assert answered.dispatch["battery-large"].iloc[-1] == pytest.approx(4.86, abs=1e-3)
+    assert answered.prices["town"].tolist() == pytest.approx([40, 40, 50], abs=0.01)
 
 
 def test_a_run_saves_the_start_too(lane, tmp_path, monkeypatch):
