@@ -152,7 +152,9 @@ class DayFigures:
         # The central optimum and the foresight always let the regions trade.
         trading = replace(setting.market, reshapes=(partial(scaled_ties, scale=study.tie_line_scale),))
         self._networks = [*networks_of(trading.case.grid, trading.intervals, trading.network_of)]
-        self._units = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
+        place_of = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
+        in_case = (name for name in setting.market.case.grid.resource_names.values() if name in place_of)
+        self._units = {name: place_of[name] for name in (*in_case, *place_of)}
         self._intervals: list[IntervalFigures] = []
 
     def add(self, outcome: ClearedOutcome) -> None:

@@ -1,5 +1,6 @@
 """The demand of the whole market shares the surplus of losses, in a study and in a verified run."""
 
+import pandas as pd
 import pytest
 
 from tests.gridaccord.markets.support.markets import hourly, market_of
@@ -25,10 +26,16 @@ def test_the_refund_is_what_both_stages_have_collected():
 
 def test_a_grid_that_is_solved_centrally_refunds_both_stages_too():
     lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc", "ca")}
-    units = {"gas": unit("a", 0, 900, 50), "oil": unit("b", 0, 900, 90)}
+    units = {"gas": unit("a", 0, 900, 50), "oil": unit("b", 0, 900, 90), "spare": unit("a", 0, 900, 95)}
     market = market_of(AREAS | {"c": "B"}, units, {"demand:b": [100], "demand:c": [200]}, lines)
     branches = market.tables["branches"].assign(resistance_pu=0.01)
     market = market.with_tables(branches=branches, actual=hourly({"demand:c": [260]}))
-    study = market.with_keys(losses=True, day_ahead=True, security="unit-oil").study().simulate()
+    both = pd.DataFrame({"id": "both", "kind": "unit", "element": ["oil", "spare"]})
+    study = (
+        market.with_tables(contingencies=both)
+        .with_keys(losses=True, day_ahead=True, security="both")
+        .study()
+        .simulate()
+    )
     assert "solved centrally" in " ".join(study.warnings)
     assert study.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.02)

@@ -49,7 +49,7 @@ def without_and_with_rows(seed, mode, emergency_factor, *, losses):
 
 def without_own_lmp(figures):
     assert any(key[0] == "own_lmp" for key in figures)
-    return {key: values for key, values in figures.items() if key[0] not in ("own_lmp", "share")}
+    return {key: values for key, values in figures.items() if key[0] not in ("own_lmp", "pickup_shares")}
 
 
 @pytest.mark.heavy(keep=["7-plain-False"])
@@ -58,7 +58,9 @@ def without_own_lmp(figures):
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", range(8))
 def test_outages_that_never_bind_change_no_figure(seed, mode, losses):
-    plain, secured = map(simulated, without_and_with_rows(seed, mode, 100, losses=losses))
+    """The loss of the cable would bind: its losses end too, so the neighbour would have to leave its lowest power."""
+    plain, secured = without_and_with_rows(seed, mode, 100, losses=losses)
+    plain, secured = map(simulated, (plain, secured.with_tables(contingencies=OUTAGES.query("id != 'sea'"))))
     assert without_own_lmp(secured).keys() == plain.keys()
     assert_same(without_own_lmp(secured), plain)
 
@@ -82,7 +84,7 @@ def test_the_outage_of_a_unit_in_a_feeder_changes_no_limit(more, tmp_path):
 
 @pytest.mark.heavy
 def test_with_a_true_forecast_each_region_has_the_rent_of_one_stage():
-    """Only the neighbour picks up, so the fixed shares of the plan are true."""
+    """Only the neighbour picks up."""
     _, market = without_and_with_rows(0, "plain", 0.6, losses=False)
     lacking = dict.fromkeys(name for name in market.tables if name.startswith(("commitment/", "stores")))
     lines = market.tables["branches"]
@@ -100,6 +102,7 @@ def test_with_a_true_forecast_each_region_has_the_rent_of_one_stage():
 @pytest.mark.parametrize("seed", range(8))
 def test_the_pickup_ignores_the_order_of_rows_and_the_direction_of_lines(seed):
     market = drawn_market(seed, "plain").with_tables(stores=None).with_keys(security="units")
+    market = market.with_tables(units=market.tables["units"].assign(pickup_share=lambda units: units.max_mw))
     figures = simulated(market)
     assert any("after the outage of unit" in key[1] for key in figures)
     other, expected = changed(market, figures, (lines_turned_round, rows_in_another_order))

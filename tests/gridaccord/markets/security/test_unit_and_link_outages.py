@@ -159,7 +159,7 @@ def test_without_stated_shares_the_market_awards_them(tmp_path):
 
 @pytest.mark.slow
 def test_remaining_overloads_name_their_unit_once(tmp_path):
-    """An overload at 20 is cheaper than gas, so the line carries 300 + 150 MW. Both names mean one outage, which pays once."""
+    """An overload at 20 is cheaper than gas, so the line carries 300 + 150 MW. Both names mean one outage."""
     case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
     found = cleared(case, "block,unit-coal", "--violation-price", "20")
     assert [tuple(one.values()) for one in found["overloads"]] == [("line", "north", "south", "block", 450, 360, 90)]
