@@ -20,6 +20,7 @@ from coordinator.interval.statements.sites import NewSites
 from coordinator.ledger.machine.file_digests import FILE_PREFIX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST
@@ -180,6 +181,7 @@ class Amendment:
         if hub is not None and self.terms is not None and not are_readable(self.terms, hub):
             remedy = "upgrade the hub first, or remove the key and prepare again"
             raise ConfigurationError(f"intervals.tie_meters.tolerance_per_mille: needs protocol version 10; {remedy}")
+        self._check_pickup(views)
         terms = self.charter.terms
         keys = {one.name: (one.validator_key, one.participant_key) for one in self.charter.members}
         warnings = check_chains(terms, keys, views)
@@ -202,6 +204,14 @@ class Amendment:
             problem = "intervals.opens has passed, so the terms begin as soon as a quorum has signalled them"
             warnings.append(codes.TERMS_BEGIN_LATE(problem, ["opens"]))
         return warnings
+
+    def _check_pickup(self, views: Views) -> None:
+        """An earlier chain would take the terminals, but state no shares, and so secure nothing."""
+        for region, own in self.documents.own_markets.items():
+            for chain in (self.hub.name, region) if own.grid.network.terminals else ():
+                if chain in views and not Rule.PICKUP.applies(views[chain]):
+                    problem = f"region {region}: outages of units and links need protocol version 10"
+                    raise ConfigurationError(f"{problem}; signal it on chain {chain} first")
 
     def _check_tie_meters(self, hub: View) -> Iterator[Diagnostic]:
         settings = self.charter.terms.intervals

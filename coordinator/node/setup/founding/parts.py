@@ -6,6 +6,7 @@ The public part has only names, integers and exact bytes, so all machines build 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from operator import not_
 from typing import Annotated
 
 from pydantic import Field
@@ -71,8 +72,9 @@ class PublicGrid(Strict):
     links: tuple[Link, ...]
     sums: tuple[FlowSum, ...]
     joint_outages: tuple[JointOutage, ...]
-    link_outages: tuple[JointOutage, ...] = ()
-    link_terminals: tuple[Terminal, ...] = ()
+    link_outages: tuple[JointOutage, ...] = Field((), exclude_if=not_)
+    link_terminals: tuple[Terminal, ...] = Field((), exclude_if=not_)
+    """A part without these has the bytes of earlier releases, and so the same digest."""
 
 
 @dataclass(frozen=True, slots=True)
