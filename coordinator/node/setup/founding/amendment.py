@@ -207,10 +207,10 @@ class Amendment:
 
     def _check_pickup(self, views: Views) -> None:
         """An earlier chain would take the terminals, but state no shares, and so secure nothing."""
-        for region, own in self.documents.own_markets.items():
-            for chain in (self.hub.name, region) if own.grid.network.terminals else ():
+        for name, own in self.documents.own_markets.items():
+            for chain in (self.hub.name, name) if own.grid.network.terminals else ():
                 if chain in views and not Rule.PICKUP.applies(views[chain]):
-                    problem = f"region {region}: outages of units and links need protocol version 10"
+                    problem = f"region {name}: outages of units and links need protocol version 10"
                     raise ConfigurationError(f"{problem}; signal it on chain {chain} first")
 
     def _check_tie_meters(self, hub: View) -> Iterator[Diagnostic]:
