@@ -166,6 +166,7 @@ def _add_awarded_shares(market, dice):
     if dice.random() < 0.6:
         for name in ("oil_b", "oil_c"):
             market = _with_unit(market, name, min_mw=dice.number(10, 20), start_cost=dice.number(100, 400), min_up_h=1)
+            market = _with_unit(market, name, holds_reserve=bool(market.reserve_mw))
     return _add_infeed_outages(market, dice)
 
 

@@ -15,6 +15,7 @@ import gridaccord as ga
 from tests.gridaccord.markets.support.mark_up import MarkUp
 from tests.gridaccord.markets.support.planned_markets import FEEDER, FEEDER_BUSES, Unit, tables_of
 from tests.gridaccord.markets.support.planned_reference import (
+    MISSING_ROOM_PER_MWH,
     RESERVE,
     TERMINAL,
     best_profit,
@@ -195,12 +196,13 @@ def _faults(market, stage, optimum, best, regrets):
     commitment = optimum.commitment
     if optimum.cost > best.cost * (1 + SEARCH_GAP):
         yield f"commitment: {commitment} costs {optimum.cost:,.2f}, but {best.commitment} costs {best.cost:,.2f}"
-    distance_mw = distance_from_feasible_mw(market, commitment, stage.dispatch_mw)
+    distance_mw = distance_from_feasible_mw(market, commitment, stage.dispatch_mw, optimum.missing_room_mwh)
     if distance_mw > SAME_POWER_MW:
         yield f"limits: the dispatch is {distance_mw:,.3f} MW away from any that keeps all balances, limits and rules"
     same_cost = SAME_COST + SAME_COST_SHARE * optimum.cost
     true_cost = sum(_true_cost(unit, stage, commitment) for unit in market.units)
     offered_cost = true_cost + sum(_mark_up(market, name, stage) for name in market.mark_ups_per_mwh)
+    offered_cost += MISSING_ROOM_PER_MWH * optimum.missing_room_mwh
     if offered_cost != pytest.approx(optimum.cost, abs=same_cost):
         yield f"cost: the dispatch costs {offered_cost:,.2f} with its mark-ups, and the optimum {optimum.cost:,.2f}"
     if stage.production_cost is not None and stage.production_cost != pytest.approx(true_cost, abs=same_cost):

@@ -22,6 +22,7 @@ RESERVE = "reserve"
 """The column of the reserve in a frame of prices. The other columns are buses."""
 TERMINAL = "terminal of "
 """With the name of a unit that can fail, the column of its own price."""
+MISSING_ROOM_PER_MWH = 2500
 _MOST_LOSS_MW = 500
 _WASTE_MW = 0.01
 _TRADE_MW = 100
@@ -117,6 +118,7 @@ class MarketProgram:
         self._commitment = commitment
         self.priced_rows = {}
         self.losses = []
+        self.missing_room = []
         for hour in market.hours:
             self._add_balances(hour)
             if market.reserve_mw:
@@ -188,8 +190,11 @@ class MarketProgram:
                 continue
             state = self.columns[unit.name].states[hour]
             picked_up = program.add_column(low=-inf if shares else 0)
-            # min_mw state <= power + pick-up <= max_mw state
-            program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.max_mw)], high=0)
+            missing = program.add_column(cost=MISSING_ROOM_PER_MWH)
+            self.missing_room.append((missing, 1))
+            # min_mw state <= power + pick-up <= max_mw state + missing room <= (max_mw + a large number) state
+            program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.max_mw), (missing, -1)], high=0)
+            program.add_row([(missing, 1), (state, -_MOST_LOSS_MW)], high=0)
             program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.min_mw)], low=0)
             if shares:
                 # |pick-up - share level| <= a large number * (1 - state)
@@ -254,6 +259,7 @@ class Optimum:
     prices: pd.DataFrame
     dispatch_mw: pd.DataFrame
     burns_power: bool
+    missing_room_mwh: float = 0
 
 
 def optimum_for(market, commitment):
@@ -267,7 +273,8 @@ def optimum_for(market, commitment):
         prices.setdefault(name, []).append(solution.duals[row])
     dispatch_mw = {name: list(map(solution.value_of, columns.power)) for name, columns in model.columns.items()}
     burns_power = model.burns_power(solution)
-    return Optimum(commitment, solution.cost, pd.DataFrame(prices), pd.DataFrame(dispatch_mw), burns_power)
+    frames = pd.DataFrame(prices), pd.DataFrame(dispatch_mw)
+    return Optimum(commitment, solution.cost, *frames, burns_power, solution.value_of(model.missing_room))
 
 
 def optimum_of(market):
@@ -296,12 +303,14 @@ def gain_from_trade(market, optimum, prices, spread_per_mwh):
     return optimum.cost - model.program.solve().cost
 
 
-def distance_from_feasible_mw(market, commitment, dispatch_mw):
+def distance_from_feasible_mw(market, commitment, dispatch_mw, missing_room_mwh=0):
     """Return by how much some power must change, until the dispatch keeps all balances, limits and rules."""
     model = MarketProgram(market, commitment)
     program = model.program
     program.costs = [0] * len(program.costs)
     distance = program.add_column(cost=1)
+    if model.missing_room:
+        program.add_row(model.missing_room, high=missing_room_mwh + _WASTE_MW)
     for name, columns in model.columns.items():
         for terms, power_mw in zip(columns.power, dispatch_mw[name], strict=True):
             # |power - power_mw| <= distance
