@@ -19,6 +19,8 @@ from tests.gridaccord.markets.support.planned_markets import (
 from tests.gridaccord.markets.support.planned_reference import optimum_of
 
 _ATTEMPTS = 50
+_MISSING_ROOM_MWH = 1
+"""A market that lacks more room cannot be secured at all, so the law says nothing about its awards."""
 
 
 class Dice(Random):
@@ -239,6 +241,6 @@ def draw_market(seed, on_chains=False, wider=()):
         for feature in features:
             market = (FEATURES | _WIDER_FEATURES)[feature](market, dice)
         optimum = optimum_of(market)
-        if optimum and not optimum.burns_power:
+        if optimum and not optimum.burns_power and optimum.missing_room_mwh < _MISSING_ROOM_MWH:
             return features, market
     raise AssertionError(f"the reference has no answer for {_ATTEMPTS} markets with {', '.join(features)}")
