@@ -1,13 +1,13 @@
 # From a roof to the transmission grid: the market of evening.yaml, with a feeder and its households in each area.
 # A feeder has a chain and a validator of its own. It bids one curve in its area, and the hub never hears of it.
 # The feeder ash is a lane of four farms with solar roofs and a battery. The market keeps its voltages, and only those.
-# The dispatch survives the outage of any line unless that splits the grid, produces its losses, and keeps the limits of
-# every unit. It is not secure against the outage of a unit or link. docs/reference/scenario.md has every key.
+# The dispatch survives the outage of any line, unit or link, produces its losses, and keeps the limits of every unit.
+# docs/reference/scenario.md has every key.
 name: RTS-GMLC with feeders, the evening of 27 January 2020
 case: "2020-01-27"      # three areas, as published
 start: 2020-01-27T16:00:00-07:00
 intervals: 6
-security: n-1
+security: [n-1, units, links]
 emergency_factor: 1     # for the feeders' cables, which have no emergency rating
 losses: true
 voltage: [ash]

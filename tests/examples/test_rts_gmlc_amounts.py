@@ -130,8 +130,8 @@ def test_the_voltage_curtails_the_last_roof_and_the_battery_sells_its_sun_at_the
 @proves("rts_gmlc/feeders.yaml")
 @pytest.mark.real_time  # The product simulates this run itself.
 def test_a_household_buys_the_sun_of_a_roof_in_another_area(tmp_path: Path) -> None:
-    """The tests above have the plans, and `make run` the committees."""
-    keys = {"intervals": 1, "commitment": False, "committee": 1, "cluster": {"network": "simulated"}}
+    """`make run` has the committees."""
+    keys = {"intervals": 1, "committee": 1, "cluster": {"network": "simulated"}}
     run = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml", **keys).run(output=tmp_path / "run")
     assert run.verified
     assert_survives_each_outage(result_of_run(run.folder))
