@@ -139,7 +139,7 @@ class OutageLimits(Limits):
         must clear again with a lower weight.
         """
         price = multiply(self.weight * self.is_room, np.abs(self.shadow_price)).rounded() >> PRICE_BITS
-        return 2 * int(sums_by(self.line, price, 1 + self.line.max(initial=0)).max()) > _above_rounding(rules)
+        return 2 * int(sums_by(self.line, price, 1 + int(self.line.max(initial=0))).max()) > _above_rounding(rules)
 
     @property
     def is_joint(self) -> BoolArray:
