@@ -186,4 +186,4 @@ def _fine_cuts(bounds: FloatArray, prices: FloatArray, expected: Sequence[int], 
     distance = np.min(distances, axis=0) if distances else 0
     wanted = (highest - least) / np.maximum(_RISE_PER_DISTANCE * distance, _FINEST_RISE_MICRO_PER_MWH)
     cuts = (wanted * min(most / max(wanted.sum(), 1), 1)).astype(np.int64)
-    return [np.linspace(*bounds[:, step], cuts[step] + 2)[1:-1] for step in np.flatnonzero(cuts)]
+    return [np.linspace(bounds[0, step], bounds[1, step], cuts[step] + 2)[1:-1] for step in np.flatnonzero(cuts)]

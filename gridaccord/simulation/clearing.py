@@ -160,9 +160,10 @@ class DirectClearing:
             # Room may be so dear that demand is shed for it. Only the hub lowers its weight.
             return None
         power_w = np.rint(columns.power_w(found.accepted_w))
-        flows_w = self._least_shifts.flows_w(found.flow_w, found.link_w)
-        solved = self._network, found.rows, found.line_price
-        return Dispatch(power_w, found.lmp, *flows_w, limits, None, *solved, room=room)
+        flow_w, link_w = self._least_shifts.flows_w(found.flow_w, found.link_w)
+        return Dispatch(
+            power_w, found.lmp, flow_w, link_w, limits, None, self._network, found.rows, found.line_price, room=room
+        )
 
 
 class CoupledClearing:

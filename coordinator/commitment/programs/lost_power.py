@@ -54,7 +54,7 @@ class LostPower:
         for loss, (first, island) in enumerate(losses):
             own = slice(len(first.failing))
             self.failing[loss, own] = first.failing
-            self.lost[loss, own] = first.lost_in(island)
+            self.lost[loss, own] = first.lost_in(int(island))
             self._factors[loss, :, own] = first.factors
             self._factors[loss, network.components[network.from_bus] != island] = np.nan
             self._centre_flow[loss] = first.centre_flow

@@ -144,7 +144,7 @@ class TrueGrid:
                 table[:2, site] += offer.fixed_w, offer.fixed_w + sum(step.width_w for step in offer.steps)
                 table[2, site] = offer.steps[-1].price_micro_per_mwh if offer.steps else 0
         of_links = [network.link_min_w, network.link_max_w, np.zeros(len(network.link_ids))]
-        return np.hstack([table, of_links]) / MILLION
+        return np.asarray(np.hstack([table, of_links]) / MILLION)
 
     def responder_ranges(self, number: int, units: Sequence[Sequence[UnitColumns]], offered_mw: FloatArray) -> Ranges:
         """Return the units that may respond in an interval, given the columns of each region's committed units."""

@@ -19,7 +19,7 @@ from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import OutageLimits
 from topology.arrays import FloatArray
-from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
+from topology.dc import DcNetwork, PowerTransferFactors
 from topology.units import W_PER_MW
 
 _NO_EFFECT_W_PER_DEG = 0.01
@@ -34,8 +34,6 @@ class LeastShifts:
     def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
         self._network = network
         self._rules = rules
-        self.further_sums: tuple[FlowSum, ...] = ()
-        """The limits that count besides those of the network."""
         deg_per_w = np.array([shifter.deg_per_w for shifter in network.shifters])
         self._links = network.real_link_count + np.flatnonzero(deg_per_w)
         self._deg_per_w = deg_per_w[deg_per_w != 0]
@@ -59,7 +57,7 @@ class LeastShifts:
             return flow_w, link_w
         network = self._network
         moved_deg = link_w[self._links] * self._deg_per_w
-        sums = FlowSums.of((*network.sums, *self.further_sums), network.branch_ids)
+        sums = FlowSums.of(network.sums, network.branch_ids)
         outages = OutageLimits.first(network)
         while True:
             kinds = [limits for limits in (sums, outages) if limits]

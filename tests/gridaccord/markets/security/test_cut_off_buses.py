@@ -8,7 +8,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord.scenario.scenario import read_scenario
 from tests.gridaccord.support import gridaccord
-from tests.support.diagnostics import codes_of
+from tests.support.diagnostics import codes_of, raised
 
 CODE = "outage-cuts-off-bus"
 
@@ -51,6 +51,8 @@ def test_households_count_as_demand_too(tmp_path, bus):
     of_run = about_run(tmp_path, households=[{"name": "elm", "count": 1, "buses": [bus]}], accept=[CODE])
     of_study = gridaccord("study", tmp_path / "spur.yaml", "-o", tmp_path / "study", "--json").json["diagnostics"]
     assert [CODE in codes_of(found) for found in (of_run, of_study)] == [bus == "spur"] * 2
+    if bus == "spur":
+        assert raised("outage-cuts-off-bus", of_run).subjects == ("tower",)
 
 
 @pytest.mark.parametrize(("loaded", "stated_mw"), [("town", 0), ("spur", 20)])

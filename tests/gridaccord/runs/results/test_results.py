@@ -271,7 +271,8 @@ def test_converters_are_put_together_again() -> None:
 
 def assert_same(joined: DcNetwork, network: DcNetwork) -> None:
     """Compare everything except the name of the network, and the prefix in the labels of tie-lines."""
-    special = ("name", "branch_labels", "conversions")
+    special = ("name", "branch_labels", "conversions", "shares")
+    assert joined.shares == network.shares
     for name in (field.name for field in fields(DcNetwork) if field.name not in special):
         assert np.array_equal(getattr(joined, name), getattr(network, name)), name
     for name in (field.name for field in fields(Conversions)):
