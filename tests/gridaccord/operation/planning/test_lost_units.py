@@ -55,7 +55,7 @@ def test_real_time_keeps_the_line_free_and_each_member_verifies_it(tmp_path):
 def test_a_consortium_without_stated_shares_is_refused(tmp_path):
     files = series([1.5] * 2) | TOWN | {"units.csv": TOWN["units.csv"].replace("3,1\n", "3,\n")}
     with (
-        pytest.raises(ConfigurationError, match="unit-engine .* `pickup_share`"),
+        pytest.raises(ConfigurationError, match=r"unit-engine .* `pickup_share`"),
         pilot(tmp_path, files, security=SECURITY),
     ):
         pass

@@ -92,6 +92,6 @@ def test_chains_without_shares_or_a_plan_are_refused(tmp_path):
         tmp_path / "case",
         CITY | {"units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ncoal,south,0,200\ngas,south,0,400"},
     )
-    with pytest.raises(ga.GridAccordError, match="outage unit-coal .* `pickup_share`, or let `commitment` award"):
+    with pytest.raises(ga.GridAccordError, match=r"outage unit-coal .* `pickup_share`, or let `commitment` award"):
         ga.Study(case, security=["unit-coal"], **SMALL).run(output=tmp_path / "run", in_process=True)
     assert not (tmp_path / "run").exists()
