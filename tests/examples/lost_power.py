@@ -108,7 +108,6 @@ def _excess(grid: Grid, result: Result, time: pd.Timestamp, power_flow: PowerFlo
     power_mw = result.dispatch_mw.loc[time].reindex(units.index, fill_value=0.0).to_numpy()
     shares = result.shares.loc[time].reindex(units.index, fill_value=0.0).to_numpy()
     flows_mw = result.flows_mw.loc[time]
-    lowest_mw = units.min_mw.to_numpy()
     highest_mw = grid.highest_mw(time).to_numpy()
     # The injections that give these flows include the losses, which stay as they are.
     intact_mw = _ends(grid.lines, buses) @ flows_mw[grid.lines.index].to_numpy()
@@ -119,8 +118,7 @@ def _excess(grid: Grid, result: Result, time: pd.Timestamp, power_flow: PowerFlo
         parts_mw = lost_mw.sum() * shares[responds] / shares[responds].sum()
         injection_mw = intact_mw - lost_mw + np.bincount(unit_bus[responds], parts_mw, len(buses))
         flow_mw = power_flow(lines, pd.Series(injection_mw[buses.get_indexer(supplied)], supplied)).to_numpy()
-        after_mw = power_mw[responds] + parts_mw
-        beyond_mw = np.maximum(after_mw - highest_mw[responds], lowest_mw[responds] - after_mw)
+        beyond_mw = power_mw[responds] + parts_mw - highest_mw[responds]
         return (np.abs(flow_mw) - lines.rating_c_mw.to_numpy()).max(), beyond_mw.max()
 
     for place in np.flatnonzero(power_mw):

@@ -87,17 +87,18 @@ def assert_survives_each_outage(result: Result) -> None:
 
 @pytest.mark.filterwarnings("ignore::gridaccord.DiagnosticWarning")
 def test_a_feeder_with_voltages_leaves_the_bound_of_the_evening_true(monkeypatch) -> None:
-    """The cheapest known plan costs 278,045."""
+    """The cheapest known plan costs 282,657."""
     stages = []
     plan_day = planning.plan_day
     monkeypatch.setattr(planning, "plan_day", lambda *arguments: stages.append(plan_day(*arguments)) or stages[-1])
     result = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml").simulate()
     assert_survives_each_outage(Result(result.dispatch, result.flows, result.pickup_shares))
     assert (result.security.verdict, result.totals["shed_mwh"]) == ("secure", 0)
+    assert result.prices.mean(axis=1).max() < 30, "a few kW of missing room would set a scarcity price"
     cost = result.totals["production_cost"]
     turn = stages[-1].planned["ash"].turn
     assert turn.cost_micro / 1e6 == pytest.approx(cost, rel=2e-4)
-    assert 0.995 * cost < turn.bound_micro / 1e6 <= 278_045
+    assert 0.995 * cost < turn.bound_micro / 1e6 <= 282_657
 
 
 def lane_flow(dispatch_mw: pd.Series) -> tuple[list[float], float]:

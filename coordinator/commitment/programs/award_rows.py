@@ -7,7 +7,7 @@ a loss makes a **call** on the fixed part c = min(1, its possible size / the lar
     loss <= c * sum of the awards that remain
     |flow after the centre has replaced the loss + c * sum of r[j] * factor[j]| <= emergency rating
 
-A negative loss calls downwards in the same way. With the awards as shares, each unit picks up at most its call, and the
+A negative loss calls downwards, without room. With the awards as shares, each unit picks up at most its call, and the
 true flow lies between those without a call and with the whole call. So the awards are secure, but may cost a little
 more than the best shares. An interval needs no rows as long as shares in proportion to the room keep all limits.
 """
@@ -38,7 +38,7 @@ _NO_SHARE = 1e-6
 _AMPLE = 2
 """Some units have ample room if they could replace this multiple of each loss."""
 _NOBODY = 2.01
-"""An award that nobody takes costs more than one that lacks room in both directions."""
+"""An award that nobody takes costs more than one that lacks room."""
 _CANCELLED = 0.5
 """A loss is only the difference of two flows if it is below this share of them, as for a link with losses."""
 
@@ -47,14 +47,14 @@ _CANCELLED = 0.5
 class _Island:
     """The columns of an island: the sum of its awards, and the awards that nobody takes.
 
-    `called` has the largest c by sign. Only an island that `is_short` has columns for the missing room of each unit.
+    `called` has the largest c upwards. Only an island that `is_short` has columns for the missing room of each unit.
     """
 
     units: list[int]
     largest_mw: float
     total: int
     missing: int
-    called: dict[int, float] = field(default_factory=lambda: {1: 0.0, -1: 0.0})
+    called: float = 0.0
     room_rows: list[int] = field(default_factory=list)
     is_short: bool = False
 
@@ -97,11 +97,17 @@ class AwardRows(PickupRows):
     def add_missing(self, values: FloatArray, flow_mw: FloatArray) -> bool:
         lost_mw = self._lost_mw(flow_mw)
         room_mw = self._room_mw(self._running(values, flow_mw), flow_mw)
-        if self._is_secure(flow_mw, lost_mw, self._by_room(lost_mw, room_mw), room_mw):
+        by_room = self._by_room(lost_mw, room_mw)
+        if self._is_secure(flow_mw, lost_mw, by_room, room_mw):
             return False
+        # A surplus calls on the awards only if a line needs that.
+        is_called = lost_mw > 0
+        for shares in (by_room, self._awarded(values)):
+            overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
+            is_called |= overload_mw.max(axis=1, initial=0) > NOTHING_MW
         signs = np.sign(lost_mw).astype(np.int64)
         count = len(self._calls)
-        for loss in np.flatnonzero(signs).tolist():
+        for loss in np.flatnonzero(signs * is_called).tolist():
             if (loss, signs[loss]) not in self._calls:
                 self._add_call(loss, lost_mw, flow_mw)
         if len(self._calls) > count:
@@ -121,14 +127,14 @@ class AwardRows(PickupRows):
         return up_mw, np.minimum(down_mw, flow_mw[self._lost.line] - self.minimum_mw).clip(0)
 
     def _by_room(self, lost_mw: FloatArray, room_mw: tuple[FloatArray, FloatArray]) -> FloatArray:
-        """Return shares in proportion to the part of the largest loss, in either direction, that each unit can bear."""
-        parts = []
-        for sign, own_mw in zip((1, -1), room_mw, strict=True):
-            largest_mw = (self._remains * (sign * lost_mw)[:, None]).max(axis=0, initial=0)
-            parts.append(np.divide(own_mw, largest_mw, out=np.full(len(own_mw), np.inf), where=largest_mw > 0))
-        part = np.minimum(*parts)
-        # A unit that no other loss concerns is itself the only one that can fail, or nothing can fail at present.
-        return np.asarray(np.where(np.isfinite(part), part, room_mw[0] / np.abs(lost_mw).max(initial=NOTHING_MW)))
+        """Return shares in proportion to the part of the largest loss that each unit can bear."""
+        up_mw, down_mw = room_mw
+        concerning_mw = self._remains * lost_mw[:, None]
+        largest_mw = concerning_mw.max(axis=0, initial=0)
+        # A unit that has to replace nothing takes a surplus by its room downwards, if there is one.
+        other_mw = np.where(concerning_mw.min(axis=0, initial=0) < 0, down_mw, up_mw)
+        shares = other_mw / np.abs(lost_mw).max(initial=NOTHING_MW)
+        return np.asarray(np.divide(up_mw, largest_mw, out=shares, where=largest_mw > 0))
 
     def _dearest(self, shares: FloatArray) -> Iterator[FloatArray]:
         """Yield the shares of the dearest 2, 4, 8 and more units. Units with equal prices stay together."""
@@ -183,7 +189,7 @@ class AwardRows(PickupRows):
         """Let the running units of an island take awards beyond their room. Few days need these further columns."""
         self._program.release(island.room_rows)
         island.is_short = True
-        island.called = {1: 0.0, -1: 0.0}
+        island.called = 0.0
         most_mw = max(np.abs(self._range_of_loss_mw(loss)).max() for loss, _ in self._calls)
         for unit in island.units:
             if (on := self.at_minimum.get(unit, self._units.on.item(unit))) != ALWAYS_ON:
@@ -191,31 +197,25 @@ class AwardRows(PickupRows):
         self._add_room()
 
     def _add_room(self) -> None:
-        """Let each unit keep room for the largest call in each direction, if that has grown."""
-        largest = {(number, sign): 0.0 for number in self._islands for sign in (1, -1)}
-        for (loss, sign), call in self._calls.items():
-            key = self._lost.island.item(loss), sign
-            largest[key] = max(largest[key], call)
-        for (number, sign), call in largest.items():
-            island = self._islands[number]
-            if call > island.called[sign]:
-                island.called[sign] = call
+        """Let each unit keep room for the largest call upwards, if that has grown."""
+        for number, island in self._islands.items():
+            upwards = (
+                call for (loss, sign), call in self._calls.items() if sign > 0 and self._lost.island[loss] == number
+            )
+            if (call := max(upwards, default=0.0)) > island.called:
+                island.called = call
                 for unit in island.units:
                     called = [(self.awards[unit], call)]
                     if island.is_short:
                         called.append((self._soft.missing_room(self._number), -1))
-                    island.room_rows += self._add_room_of(unit, sign, called)
+                    island.room_rows += self._add_room_of(unit, called)
 
-    def _add_room_of(self, unit: int, sign: int, called: Terms) -> Iterator[int]:
-        units = self._units
-        lowest_mw = max(units.lowest_mw.item(unit), self.minimum_mw.item(unit))
-        beyond = self._beyond(unit, units.highest_mw.item(unit) if sign > 0 else lowest_mw)
+    def _add_room_of(self, unit: int, called: Terms) -> Iterator[int]:
+        highest_mw = self._units.highest_mw.item(unit)
         if (at_minimum := self.at_minimum.get(unit)) is not None:
-            assert units.on[unit] == ALWAYS_ON, "a committed unit has its minimum in its range"
-            yield self._program.row([*called, (at_minimum, lowest_mw - units.highest_mw.item(unit))], high=0)
-            if sign < 0:
-                beyond = [*self._flows.terms(self._lost.line.item(unit)), (at_minimum, -lowest_mw)]
-        yield self._program.row([*called, *times(sign, beyond)], high=0)
+            assert self._units.on[unit] == ALWAYS_ON, "a committed unit has its minimum in its range"
+            yield self._program.row([*called, (at_minimum, self.minimum_mw.item(unit) - highest_mw)], high=0)
+        yield self._program.row([*called, *self._beyond(unit, highest_mw)], high=0)
 
     def _add_lines(self, shares: FloatArray, lost_mw: FloatArray, flow_mw: FloatArray, signs: IntArray) -> bool:
         """Limit each overloaded line under the whole call. If that has not helped, also limit it without a call."""

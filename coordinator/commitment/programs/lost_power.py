@@ -17,6 +17,9 @@ from coordinator.market.pickup import LEAST_SHARE_BITS
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 
+_SPARE_ROOM = 0.02
+"""A search knows the losses of lines only roughly. If it left no room to spare, a few kW would set a scarcity price."""
+
 
 class LostPower:
     """A **loss** is an outage in one of the islands from which it takes power. `network` has all other outages.
@@ -64,6 +67,8 @@ class LostPower:
         on_failing = self._sent_flow[self.failing] - np.take_along_axis(self._centre_flow, self.failing, 1)[:, :, None]
         is_cut_off = np.einsum("km,kmj->kj", self.lost, on_failing) > 0.5
         self.remains = (self.island[:, None] == self.island_of_responder) & ~is_cut_off
+        if network.resistance is not None:
+            self.lost *= 1 + _SPARE_ROOM
 
     def lost_mw(self, flow_mw: FloatArray) -> FloatArray:
         """Return the size of each loss. It is negative if the island loses a withdrawal."""

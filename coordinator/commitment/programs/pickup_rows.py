@@ -4,7 +4,7 @@ An interval gets rows only after a solution has broken the rule of `topology.pic
 as missing reserve, so no demand is shed for it. This file has the rows for stated shares, which are exact:
 
     sum of d[j] = loss;  d[j] = share[j] * on[j] * level
-    lowest[j] * on[j] <= power[j] + d[j] <= highest[j] * on[j]
+    power[j] + d[j] <= highest[j] * on[j]
     |flow after the centre has replaced the loss + sum of d[j] * factor[j]| <= emergency rating
 
 Each loss has its own level, and its own pick-up d of each responder.
@@ -95,8 +95,8 @@ class PickupRows(ABC):
         """Return the power that the responders could not pick up after each loss."""
         levels = self._lost.levels(lost_mw, shares)
         picked_mw = levels[:, None] * shares * self._remains
-        beyond_mw = np.maximum(picked_mw - room_mw[0], -picked_mw - room_mw[1]).clip(0).sum(axis=1)
-        return np.asarray(np.where(np.isnan(levels), np.abs(lost_mw), beyond_mw))
+        beyond_mw = (picked_mw - room_mw[0]).clip(0).sum(axis=1)
+        return np.asarray(np.where(np.isnan(levels), lost_mw.clip(0), beyond_mw))
 
     def _sum(self, weights: Sequence[tuple[int, float]]) -> Terms:
         return [term for line, weight in weights for term in times(weight, self._flows.terms(line))]
@@ -187,9 +187,6 @@ class StatedRows(PickupRows):
             if high_mw > 0:
                 above = self._beyond(unit, units.highest_mw.item(unit))
                 program.row([*above, *picked_up[unit], (self._soft.missing_room(self._number), -1)], high=0)
-            if low_mw < 0:
-                above = self._beyond(unit, units.lowest_mw.item(unit))
-                program.row([*above, *picked_up[unit], (self._soft.missing_room(self._number), 1)], low=0)
         total = [term for own in picked_up.values() for term in own]
         if not certain_share:
             total += self._unreplaced(units.on[remains], float(np.abs(range_mw).max()))
@@ -209,7 +206,7 @@ class StatedRows(PickupRows):
     def _unreplaced(self, on: IntArray, most_mw: float) -> Terms:
         """Return the part of a loss that nobody picks up. It is 0 as soon as one responder runs."""
         up = self._soft.missing_room(self._number)
-        down = self._soft.missing_room(self._number)
+        down = self._program.column(0, np.inf)
         for column in on.tolist():
             self._program.row([(up, 1), (down, 1), (column, most_mw)], high=most_mw)
         return [(up, 1), (down, -1)]

@@ -995,7 +995,6 @@ OPTIONAL_TABLES = (
             _REGION,
             _RESOURCE,
             Column("share", _REAL, "", "its share in the pick-up; the shares of an interval sum to 1"),
-            Column("min_mw", _REAL, "MW", "the lowest power that it may have after an outage"),
             Column("max_mw", _REAL, "MW", "the highest power that it may have after an outage"),
         ),
     ),

@@ -153,7 +153,6 @@ class ContingencyAnalysis:
         survives &= is_supplied[:, units.bus]
         picked_up_w = np.zeros(survives.shape)
         missing_w = np.zeros(len(outages))
-        is_secured = np.array([outage.is_secured for outage in outages], dtype=np.bool_)
         for island in np.unique(island_of[change_w.any(axis=0)]).tolist():
             is_inside = island_of == island
             lost_w = -(change_w @ is_inside.astype(np.float64))
@@ -162,8 +161,7 @@ class ContingencyAnalysis:
             picked_up_w += own_w
             _add_at_buses(change_w, units.bus, own_w)
             rest_w = lost_w - own_w.sum(axis=1)
-            # A surplus sheds no demand. It counts only if the market should have kept room downwards for it.
-            missing_w += np.maximum(rest_w, 0) + is_secured * np.maximum(own_w - parts_w, 0).sum(axis=1)
+            missing_w += np.maximum(rest_w, 0)
             for row in np.flatnonzero(np.abs(rest_w) > 1).tolist():
                 change_w[row] += _last_resort_w(point, change_w[row], is_inside & is_supplied[row], rest_w[row])
         return Rebalanced(change_w, picked_up_w, missing_w)

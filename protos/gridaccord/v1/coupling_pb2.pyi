@@ -117,14 +117,12 @@ class Shares(_message.Message):
     def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ...) -> None: ...
 
 class Responder(_message.Message):
-    __slots__ = ("flowgate", "lowest_w", "highest_w")
+    __slots__ = ("flowgate", "highest_w")
     FLOWGATE_FIELD_NUMBER: _ClassVar[int]
-    LOWEST_W_FIELD_NUMBER: _ClassVar[int]
     HIGHEST_W_FIELD_NUMBER: _ClassVar[int]
     flowgate: int
-    lowest_w: int
     highest_w: int
-    def __init__(self, flowgate: _Optional[int] = ..., lowest_w: _Optional[int] = ..., highest_w: _Optional[int] = ...) -> None: ...
+    def __init__(self, flowgate: _Optional[int] = ..., highest_w: _Optional[int] = ...) -> None: ...
 
 class Flowgate(_message.Message):
     __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid", "component")

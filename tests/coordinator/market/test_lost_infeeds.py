@@ -133,7 +133,9 @@ def reference_cost(grid, prices, shares, room_price):
                     continue
                 parts = np.outer(weight / weight.sum(), lost)
                 after = after + feeds[:, :units] @ parts
-                rows += [(np.eye(len(lost))[at] + parts[at], 0, size[at], room_price) for at in np.flatnonzero(weight)]
+                # A surplus needs no room.
+                own = np.eye(units, len(lost)) + parts
+                rows += [(own[at], -1e6, size[at], room_price) for at in np.flatnonzero(weight)]
             is_known |= is_inside
         incidence = np.array([np.eye(buses)[place[one.from_bus]] - np.eye(buses)[place[one.to_bus]] for one in lines])
         weighted = incidence / np.array([line.reactance_pu for line in lines])[:, None]

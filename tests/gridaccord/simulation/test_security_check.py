@@ -139,8 +139,8 @@ def test_an_outage_that_only_cuts_off_demand_is_a_note_and_leaves_the_verdict_se
     assert raised("outage-cuts-off-demand", result.diagnostics).is_note
 
 
-def test_a_responder_without_room_downwards_fails_a_secured_outage(tmp_path):
-    """Without the cable, hydro would have to fall from 150 MW to 0, and its minimum is 100 MW."""
+def test_a_surplus_fails_no_outage(tmp_path):
+    """Without the cable, hydro falls from 150 MW below its minimum of 100 MW. It trips, and no demand is lost."""
     tables = {
         "buses": "id,demand_mw\nnorth,0\nsouth,150",
         "branches": LINES.strip(),
@@ -149,7 +149,7 @@ def test_a_responder_without_room_downwards_fails_a_secured_outage(tmp_path):
         "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
     }
     result = study(written(tmp_path, **tables), ["links"], minimums="kept").simulate()
-    assert excess_mw(result, secured=True) == {("link-cable", ""): 100}
+    assert excess_mw(result, secured=True) == {}
 
 
 def test_a_joint_outage_cuts_off_a_plant_and_opens_a_loop(tmp_path):

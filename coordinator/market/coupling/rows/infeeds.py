@@ -144,7 +144,7 @@ def _check_shares(
     expect(is_whole, region, "its shares need a flow within range on each flowgate")
     for responder in stated.responders:
         is_own = responder.flowgate < len(gates) and gates[responder.flowgate].owner == region
-        has_range = -UNLIMITED_W < responder.lowest_w <= responder.highest_w < UNLIMITED_W
+        has_range = abs(responder.highest_w) < UNLIMITED_W
         expect(is_own and has_range, region, "a responder needs a flowgate of this region, and a range of power")
     block = public.interconnection.boundary_of(region)
     allowed = from_fine(np.array(_LEAST_MISS_FINE + (exact_sum(np.abs(injection_fine)) >> _MISS_BITS)))

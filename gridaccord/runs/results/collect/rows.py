@@ -240,8 +240,7 @@ def _share_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
     for responder in outcome.shares.responders:
         region = record.regions[record.study.grid.region_of_bus[record.study.site(responder.terminal)]]
         resource = responder.terminal.removesuffix(TERMINAL)
-        range_mw = _mw(responder.lowest_w), _mw(responder.highest_w)
-        yield (_start_ms(outcome.interval), region.name, resource, responder.share / total, *range_mw)
+        yield (_start_ms(outcome.interval), region.name, resource, responder.share / total, _mw(responder.highest_w))
 
 
 def _feeder_rows(record: RunRecord) -> TableParts:

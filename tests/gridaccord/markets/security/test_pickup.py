@@ -328,8 +328,8 @@ def test_a_plan_stops_a_unit_whose_stated_share_would_overload_a_line(tmp_path, 
 
 
 @pytest.mark.parametrize("stages", STAGES, ids=str)
-def test_an_award_needs_room_downwards_for_a_lost_withdrawal(studied, stages):
-    """Wind states no share. So gas makes 200 MW, which it can give up if the mill is cut off."""
+def test_no_unit_runs_only_to_give_way_after_a_lost_withdrawal(studied, stages):
+    """Wind states no share, but it gives way at a high frequency if the mill is cut off."""
     tables = {
         "buses": "id,demand_mw\ncity,300\nmill,200",
         "branches": LINES + "spur,city,mill,0,0.1,500,500",
@@ -337,8 +337,24 @@ def test_an_award_needs_room_downwards_for_a_lost_withdrawal(studied, stages):
         "cost_polynomials": "unit,c0,c1\nwind,0,0\ngas,0,60",
     }
     result = studied(tables, "spur", **stages)
-    assert result.dispatch.iloc[0][["wind", "gas"]].tolist() == pytest.approx([300, 200], abs=0.01)
-    assert result.prices.iloc[0].to_dict() == pytest.approx({"city": 0, "mill": 60}, abs=0.01)
+    assert result.dispatch.iloc[0][["wind", "gas"]].tolist() == pytest.approx([500, 0], abs=0.01)
+    assert result.prices.iloc[0].to_dict() == pytest.approx({"city": 0, "mill": 0}, abs=0.01)
+    assert not result.security.violations.secured.any()
+
+
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_the_backup_of_an_exporting_island_stays_idle(studied, stages):
+    """The backup keeps room for the loss of hydro, and hydro gives way after the loss of the cable."""
+    tables = {
+        "buses": "id,demand_mw\nisle,0\nmain,200",
+        "branches": LINES.strip(),
+        "links": "id,from_bus,to_bus,min_mw,max_mw\ncable,isle,main,0,100",
+        "units": "id,bus,min_mw,max_mw\nhydro,isle,0,150\nbackup,isle,0,150\ncoal,main,0,400\ngas,main,0,400",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\nbackup,0,100\ncoal,0,30\ngas,0,60",
+    }
+    result = studied(tables, ["units", "links"], **stages)
+    assert result.totals["production_cost"] == pytest.approx(100 * 10 + 100 * 30, abs=0.01)
+    assert result.security.verdict == "secure"
 
 
 @pytest.mark.parametrize("stages", STAGES, ids=str)

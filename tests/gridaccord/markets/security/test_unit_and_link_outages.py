@@ -103,16 +103,11 @@ def with_ample_line(folder, efficiency):
 @pytest.mark.slow
 @pytest.mark.parametrize("efficiency", [1, 0.8])
 def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficiency):
-    """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage.
-
-    Hydro does not fail, because the others would need room downwards for the losses of the link to replace it.
-    """
+    """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage."""
     case = with_ample_line(tmp_path / "city", efficiency)
     (case / "ac").mkdir()
     (case / "ac/units.csv").write_text("id,voltage_pu\nhydro,1.06\ncoal,1.03\ngas,1.04\n")
-    studies = (
-        ga.Study(case, security=one, minimums="kept", **RIGID) for one in ([], ["unit-coal", "unit-gas", "links"])
-    )
+    studies = (ga.Study(case, security=one, minimums="kept", **RIGID) for one in ([], ["units", "links"]))
     plain, secured = (study.simulate(ac=True).ac for study in studies)
     assert secured.intervals["violated_buses"].tolist() == [1]
     *assumptions, scope = secured.assumptions
