@@ -76,7 +76,16 @@ def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_re
     if "warnings" in stored:  # Today's report knows more kinds of warnings, and may add their rows.
         is_known = [kind in stored["warnings"]["kind"] for kind in today["warnings"]["kind"]]
         today["warnings"] = {name: [*compress(values, is_known)] for name, values in today["warnings"].items()}
+    for found in (stored, today):
+        without_sizes_after_a_lost_unit(found.get("security_violations", {}))
     assert_same(stored, today)
+
+
+def without_sizes_after_a_lost_unit(violations):
+    """Before 0.11.0, units picked up lost power by another rule. The same lines are overloaded, by other amounts."""
+    for name in violations.keys() & {"flow_mw", "excess_mw"}:
+        rows = zip(violations["outage"], violations[name], strict=True)
+        violations[name] = [None if outage.startswith("unit-") else mw for outage, mw in rows]
 
 
 def test_a_run_with_voltages_has_the_same_tables_and_keeps_its_ac_check(since_0_5):
