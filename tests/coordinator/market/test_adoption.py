@@ -129,6 +129,11 @@ def changes_of_every_field(message: Any) -> Iterator[tuple[str, Callable[[Any], 
             for place, part in enumerate(value):
                 for label, change in changes_of_every_field(part):
                     yield f"{name} {place}: {label}", _within(name, place, change)
+        elif name == "shares":
+            for label, change in changes_of_every_field(value):
+                yield f"shares: {label}", lambda m, change=change: change(m.shares)
+        elif name == "responders":
+            yield "responders: one more", lambda m: m.responders.add()
         elif name == "interval":
             yield "interval", lambda m: m.interval.CopyFrom(interval(7))
         elif isinstance(value, bytes):
