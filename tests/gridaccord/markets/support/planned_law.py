@@ -79,7 +79,10 @@ def stages_on_chains(market, folder, key="day_ahead"):
     assert run.verified, [*run.verification.failures]
     production_cost = run.totals["production_cost_eur"]
     tables = run.tables
-    shares = _pivoted(tables["pickup_shares"].to_pandas(), "unit", "share") if market.secures_infeeds else None
+    shares = None
+    if market.secures_infeeds:
+        by_resource = _pivoted(tables["pickup_shares"].to_pandas(), "resource", "share")
+        shares = by_resource.rename(columns=lambda name: name.removeprefix("unit-"))
     final = Stage("real time", _by_hour(run.prices), _by_hour(run.dispatch), None, production_cost, shares=shares)
     if key == "commitment":
         return [final]
