@@ -35,6 +35,8 @@ class SimulatedSecurity:
         checked = self._check.checked(timed, dispatch)
         self.findings.add(checked.coverage, ((timed.shown_start, violation) for violation in checked.violations))
         missing_mw = {row.outage: row.excess_mw for row in checked.violations if row.secured and not row.branch}
-        self._log.add(Kind.MISSING_PICKUP, timed, missing_mw, {"the responders lack room, so prices include its penalty": []})
+        self._log.add(
+            Kind.MISSING_PICKUP, timed, missing_mw, {"the responders lack room, so prices include its penalty": []}
+        )
         note_nameplates_after_outages(self._log, self._roster, timed, checked.secured_loadings())
         return checked
