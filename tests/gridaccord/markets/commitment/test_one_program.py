@@ -78,8 +78,10 @@ def test_three_regions_survive_lost_units_and_links_on_chains(seed, tmp_path):
 @pytest.mark.slow
 def test_losses_alone_start_no_unit_beside_the_plan():
     """Gas would save money in the first hour, but its minimum time would then leave a surplus."""
-    features, market = draw_market(2216, on_chains=True, wider=["stated shares", "three regions"])
-    assert_law(market, simulated_stages(market, "day_ahead"), features)
+    _, market = draw_market(2216, on_chains=True, wider=["stated shares", "three regions"])
+    _, real_time = simulated_stages(market, "day_ahead")
+    assert real_time.dispatch_mw["gas"].tolist() == [0] * 4
+    assert real_time.prices.min(axis=None) > 18
 
 
 def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery():
