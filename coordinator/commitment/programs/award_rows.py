@@ -76,6 +76,13 @@ class AwardRows(PickupRows):
         self._line_rows = Counter[tuple[int, int, int]]()
 
     def shares(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
+        shares = self._freest_shares(values, flow_mw)
+        # The market leaves out an outage that nobody picks up, and with it the lines that fail in it.
+        is_left_out = self._lost.opens_lines & np.isnan(self._lost.levels(self._lost_mw(flow_mw), shares))
+        is_needed = self._remains[is_left_out].any(axis=0) & (self._running(values, flow_mw) > 0)
+        return np.asarray(shares + is_needed * _SMALL_SHARE * (shares.sum() or 1))
+
+    def _freest_shares(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
         """Return secure shares that leave the market the most freedom.
 
         A unit with a share cannot sell all its power. So if the dearest units have ample room, only they get shares.
@@ -87,7 +94,7 @@ class AwardRows(PickupRows):
             if self._is_secure(flow_mw, _AMPLE * lost_mw, dearest, room_mw):
                 return dearest
         if not self._is_secure(flow_mw, lost_mw, shares, room_mw):
-            shares = self._awarded(values)
+            shares = self._awarded(values, shares)
         in_island = np.bincount(self._lost.island_of_responder, shares)[self._lost.island_of_responder]
         large = shares * (shares >= _SMALL_SHARE * in_island)
         return (
@@ -102,7 +109,7 @@ class AwardRows(PickupRows):
             return False
         # A surplus calls on the awards only if a line needs that.
         is_called = lost_mw > 0
-        for shares in (by_room, self._awarded(values)):
+        for shares in (by_room, self._awarded(values, by_room)):
             overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
             is_called |= overload_mw.max(axis=1, initial=0) > NOTHING_MW
         signs = np.sign(lost_mw).astype(np.int64)
@@ -117,7 +124,7 @@ class AwardRows(PickupRows):
             for island in short:
                 self._allow_missing_room(island)
             return True
-        return self._add_lines(self._awarded(values), lost_mw, flow_mw, signs)
+        return self._add_lines(self._awarded(values, by_room), lost_mw, flow_mw, signs)
 
     def _running(self, values: FloatArray, flow_mw: FloatArray) -> FloatArray:
         return np.asarray(self._units.running(values) * (flow_mw[self._lost.line] >= self.minimum_mw - NOTHING_MW))
@@ -152,10 +159,15 @@ class AwardRows(PickupRows):
         overload_mw = self._lost.overload_mw(flow_mw, self._lost.levels(lost_mw, shares), shares)
         return bool(overload_mw.max(initial=0) <= NOTHING_MW)
 
-    def _awarded(self, values: FloatArray) -> FloatArray:
-        awards_mw = np.zeros(len(self._lost.terminals))
-        awards_mw[[*self.awards]] = values[[*self.awards.values()]].clip(0)
-        return awards_mw
+    def _awarded(self, values: FloatArray, by_room: FloatArray) -> FloatArray:
+        """Return the awards of a solution.
+
+        An island without any keeps its shares `by_room`. It may lose nothing, but lines can fail with an idle unit.
+        """
+        island = self._lost.island_of_responder
+        shares = np.zeros(len(island))
+        shares[[*self.awards]] = values[[*self.awards.values()]].clip(0)
+        return np.asarray(np.where(np.bincount(island, shares)[island] > NOTHING_MW, shares, by_room))
 
     def _add_call(self, loss: int, lost_mw: FloatArray, flow_mw: FloatArray) -> None:
         number = self._lost.island.item(loss)

@@ -49,6 +49,10 @@ class LostPower:
         self.high_mw = limits_w(factors.security.flow_max_w) / MILLION
         losses = [(first, island) for first in firsts.values() for island in np.unique(first.island[first.lost != 0])]
         self.island = np.array([island for _, island in losses], dtype=np.int64)
+        opening = {one.name for one in factors.joints if one.infeed and one.infeed.is_opened.any()}
+        with_lines = {id(first) for name, first in firsts.items() if name in opening}
+        self.opens_lines = np.array([id(first) in with_lines for first, _ in losses], dtype=np.bool_)
+        """True for each loss whose outage also moves the flow of a line."""
         width = max((len(first.failing) for first, _ in losses), default=1)
         self.failing = np.zeros((len(losses), width), dtype=np.int64)
         self.lost = np.zeros((len(losses), width))
