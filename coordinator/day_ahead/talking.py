@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.programs.shares import stated_shares
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
-from coordinator.commitment.shares import stated_shares
 from coordinator.commitment.stage import Planned, Say, quiet, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError

@@ -18,11 +18,11 @@ units          the offers of units, with the steps of quadratic costs, and withi
 forecast       the prices that stores can expect
 store_sites    the stores that follow the look-ahead, and their limits as arrays
 case_plan      derives each region's devices and their offers from the case
+shares         the shares in the pick-up of lost power outside a plan, and their networks
 look_ahead/    plans all stores together, over a horizon of any length
 day_ahead/     the day-ahead stage of a case: its inputs, and its plans
 stated_rules   chooses the stages that keep a case's minimums, rules of commitment and reserves
 households     the offers and batteries of households with accounts of their own
-shares         the shares in the pick-up of lost power outside a plan, and their networks
 allotment      the offers with which units keep limits on CO2 and energy
 market_checks  refuses keys that do not fit the case, and warns of those without effect
 feeder_workers  feeders as the unit of parallel work

@@ -13,8 +13,8 @@ from actors.fleet.bidders import as_curve, as_output
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets
+from coordinator.commitment.programs.shares import shares_without_plan
 from coordinator.commitment.programs.true_grid import TrueGrid
-from coordinator.commitment.shares import shares_without_plan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step
 from coordinator.market.pickup import shares_of

@@ -13,7 +13,7 @@ from coordinator.commitment.bands import Band, within
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
-from coordinator.commitment.shares import offered_ranges_w
+from coordinator.commitment.programs.shares import offered_ranges_w
 from coordinator.commitment.storage import power_range_w
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits

@@ -11,7 +11,7 @@ from coordinator.commitment.bands import held_intervals, tight_intervals
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets
 from coordinator.commitment.programs.feasibility import is_possible
-from coordinator.commitment.shares import stated_shares
+from coordinator.commitment.programs.shares import stated_shares
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models, PlanPrices, names_of
 from coordinator.day_ahead.day_grids import DayGrids
