@@ -312,7 +312,7 @@ class LazyProgram:
             return sp.csr_matrix(factors[:, columns][gates])
         return sp.csr_matrix(factors[gates])[:, columns]
 
-    def _gain_micro(self, solved: LazySolution) -> FloatArray:
+    def gain_micro(self, solved: LazySolution) -> FloatArray:
         """Return by how much the LMP of each column is above its price."""
         program = self._program
         worth = (solved.energy_price @ self._balances)[
@@ -322,7 +322,7 @@ class LazyProgram:
 
     def _is_mispriced(self, solved: LazySolution) -> bool:
         """Return whether a column in the solver would gain by moving at these prices."""
-        gain = self._gain_micro(solved)
+        gain = self.gain_micro(solved)
         room_w = np.abs(np.where(gain > 0, self._program.upper_w, self._program.lower_w) - solved.quantity_w)
         largest = np.abs(np.append(solved.energy_price, solved.shadow_price)).max(initial=0)
         is_wrong = (np.abs(gain) > _MISPRICED_MICRO + _MISPRICED_SHARE * largest) & (room_w > MISS_W)
@@ -333,7 +333,7 @@ class LazyProgram:
         program, count = self._program, self._program.balance.columns
         if len(self._columns) == count:
             return False
-        gain = self._gain_micro(solved) * np.where(program.upper_w > 0, 1, -1)
+        gain = self.gain_micro(solved) * np.where(program.upper_w > 0, 1, -1)
         gain[self._columns] = 0
         useful = np.flatnonzero(gain > DUAL_NOISE_MICRO)
         if not useful.size:

@@ -95,12 +95,12 @@ class CurvedProgram(LazyProgram):
         costs = program.costs
         start_w = linear.quantity_w
         near = _NEAR_PRICE_SHARE * np.abs(linear.energy_price).max()
-        is_moving = (np.abs(self._gain_micro(linear)) <= near + 1) & (program.lower_w < program.upper_w)
+        is_moving = (np.abs(self.gain_micro(linear)) <= near + 1) & (program.lower_w < program.upper_w)
         is_moving |= len(start_w) <= _FEW_COLUMNS
         while True:
             solved = _solve_quadratic(program, start_w, np.flatnonzero(is_moving), np.setdiff1d(self._rows, costs.gate))
             flow_w = program.factors @ solved.quantity_w
-            gain = self._gain_micro(solved)
+            gain = self.gain_micro(solved)
             room_w = np.where(gain > 0, program.upper_w - start_w, start_w - program.lower_w)
             joins = ~is_moving & (np.abs(gain) > 1) & (room_w > 1)
             new = self._violated(flow_w, self._no_shift)
