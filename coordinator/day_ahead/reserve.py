@@ -43,9 +43,9 @@ def hold_reserve(books: DayAhead, planned: DayPlan, gate: Interval, offers: Mapp
     if outputs:
         ranges = _Ranges(tuple((name, output.min_w, output.max_w) for name, output in outputs.items()))
         books.records.put(_key(RANGES_KEY, planned, gate.start_s), ranges.encode())
+    rules = MarketRules() if books.rules(planned.day).has(Rule.PRICING_RUN) else MarketRules(most_miss_w=0)
     return {
-        name: Curve.of(with_free_reserve(output, awards[name], MarketRules()).offer("", ""))
-        for name, output in outputs.items()
+        name: Curve.of(with_free_reserve(output, awards[name], rules).offer("", "")) for name, output in outputs.items()
     }
 
 

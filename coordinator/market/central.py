@@ -461,6 +461,7 @@ class _AngleProgram:
         is_offer = np.pad(is_offer, (network.bus_count, len(network.link_ids)), constant_values=True)
         rows: list[tuple[Limits | None, int]] = [(None, line) for line in self._limited.tolist()]
         rows += [(kind, row) for kind in self._limits for row in range(len(kind))]
+        unscaled = np.ones(network.bus_count + len(self._limited))
         market = SolvedMarket(
             balances=network.references,
             limits=np.r_[self._limit_rows],
@@ -474,6 +475,7 @@ class _AngleProgram:
             most_miss_w=rules.most_miss_w,
             step_count=self._problem.steps.count,
             limits_w=np.array([self._arrays.row_lower, self._arrays.row_upper]) * POWER_UNIT_W,
+            row_weights=np.concatenate([unscaled, *(kind.row_weights for kind in self._limits)]),
         )
         if not rules.has_grain:
             return replace(optimum, duals=duals_alone_v6(self.program, market, balance, self._arrays))

@@ -165,6 +165,8 @@ class FlowgateProgram:
     """Only rules that draw their prices use this."""
     step_count: int = 0
     """How many steps the market has, if some stay unpublished."""
+    row_weights: FloatArray | float = 1.0
+    """As in `Limits.row_weights`, for the balances and then the gates."""
 
     @property
     def component_count(self) -> int:

@@ -124,6 +124,11 @@ class Limits(ABC):
         """The power that the rows take from the grid. Most kinds take none."""
         return None
 
+    @property
+    def row_weights(self) -> FloatArray:
+        """The factor by which both sides of each row are scaled, so that it costs less to break it."""
+        return np.ones(len(self))
+
     def at(self, _operation: Operation) -> Self:
         """Return the rows with what they need to know about a dispatch, besides its flows."""
         return self

@@ -128,6 +128,10 @@ class OutageLimits(Limits):
         return self.weight, multiply(self.weight, self.factor).rounded(), more_factor
 
     @property
+    def row_weights(self) -> FloatArray:
+        return from_fixed(self.weight, FACTOR_BITS)
+
+    @property
     def is_room(self) -> BoolArray:
         """True for each limit on the room of a responder."""
         return np.asarray(self.weight != _WHOLE)

@@ -81,14 +81,18 @@ def with_free_reserve(offer: Output, award: Award, rules: MarketRules) -> Output
     calls_up = rules.capped(above + award.price_doubt)
     calls_down = rules.capped(below - award.price_doubt)
 
+    # In a pricing run, an anchor keeps the day-ahead price, and slivers would only pull it aside.
+    has_anchor = any(not width_w for width_w, _ in offer.steps)
+    sliver_w = 0 if has_anchor and rules.most_miss_w else _SLIVER_W
+
     def held_price(part: Band, price: int) -> int:
-        if down_w and part.low_w < down_to_w + _SLIVER_W:
+        if down_w and part.low_w < down_to_w + sliver_w:
             price = min(price, calls_down if part.low_w < down_to_w else above)
-        if up_w and part.high_w > up_from_w - _SLIVER_W:
+        if up_w and part.high_w > up_from_w - sliver_w:
             price = max(price, calls_up if part.high_w > up_from_w else below)
         return price
 
-    edges_w = {down_to_w, down_to_w + _SLIVER_W, up_from_w - _SLIVER_W, up_from_w}
+    edges_w = {down_to_w, down_to_w + sliver_w, up_from_w - sliver_w, up_from_w}
     steps: list[tuple[int, int]] = []
     for parts, asked in _cut_steps(offer, edges_w if len(offer.steps) <= _CUT_STEPS_MAX else set()):
         widths_w: dict[int, int] = {}

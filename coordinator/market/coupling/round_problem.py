@@ -49,6 +49,7 @@ class ExactProblem:
 
     def in_floats(self) -> FlowgateProgram:
         """Return the problem for the solver."""
+        outages = self.site_factors.outages
         return FlowgateProgram(
             price_micro_per_mwh=self.price_micro_per_mwh.astype(np.float64),
             lower_w=self.lower_w.astype(np.float64),
@@ -70,6 +71,7 @@ class ExactProblem:
             costs=self.costs,
             seed=self.seed,
             step_count=self.committed_steps,
+            row_weights=np.append(np.ones(len(self.row_names) - len(outages)), outages.row_weights),
         )
 
 

@@ -58,7 +58,7 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[2001, 2002, 2004, 2101, 2122])
+@pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2092, 2101, 2122])
 @pytest.mark.parametrize("seed", range(2000, 2200))
 def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
     shares = "stated shares" if seed < 2100 else "awarded shares"
