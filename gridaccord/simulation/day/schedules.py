@@ -115,4 +115,10 @@ def next_power_w(unit: Unit, plan: UnitPlan) -> tuple[int, ...]:
     if plan.end_w is None or last is None:
         return ()
     low_w, high_w = plan.end_w
-    return (low_w + unit.ramp_up_w if low_w > last.min_w else high_w - unit.ramp_down_w,)
+    power_w = plan.power_w[-1]
+    # Each side of the range is half of the ramp that the plan leaves unused. Reserve narrows only the lower side.
+    if high_w < last.max_w:
+        rise_w = 2 * (high_w - power_w) - unit.ramp_down_w
+    else:
+        rise_w = unit.ramp_up_w - 2 * (power_w - low_w)
+    return (power_w + min(max(rise_w, -unit.ramp_down_w), unit.ramp_up_w),)
