@@ -47,18 +47,20 @@ class LostPower:
         self.island_of_responder = network.components[self.bus]
         self.low_mw = limits_w(factors.security.flow_min_w) / MILLION
         self.high_mw = limits_w(factors.security.flow_max_w) / MILLION
-        losses = [(first, island) for first in firsts.values() for island in np.unique(first.island[first.lost != 0])]
+        losses = [
+            (name, island) for name, first in firsts.items() for island in np.unique(first.island[first.lost != 0])
+        ]
         self.island = np.array([island for _, island in losses], dtype=np.int64)
         opening = {one.name for one in factors.joints if one.infeed and one.infeed.is_opened.any()}
-        with_lines = {id(first) for name, first in firsts.items() if name in opening}
-        self.opens_lines = np.array([id(first) in with_lines for first, _ in losses], dtype=np.bool_)
+        self.opens_lines = np.array([name in opening for name, _ in losses], dtype=np.bool_)
         """True for each loss whose outage also moves the flow of a line."""
-        width = max((len(first.failing) for first, _ in losses), default=1)
+        width = max((len(first.failing) for first in firsts.values()), default=1)
         self.failing = np.zeros((len(losses), width), dtype=np.int64)
         self.lost = np.zeros((len(losses), width))
         self._factors = np.zeros((len(losses), network.branch_count, width))
         self._centre_flow = np.zeros((len(losses), network.branch_count))
-        for loss, (first, island) in enumerate(losses):
+        for loss, (name, island) in enumerate(losses):
+            first = firsts[name]
             own = slice(len(first.failing))
             self.failing[loss, own] = first.failing
             self.lost[loss, own] = first.lost_in(int(island))
