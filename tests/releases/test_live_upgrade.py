@@ -17,6 +17,7 @@ from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.interval.chain.exchange_before_v10 import Exchanges
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.books import SEALED, SEALING_NAME
 from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.sums_before_v10 import unsettled
 from coordinator.interval.chain.region.suspension import open_micro
@@ -161,6 +162,10 @@ def accounts_of(view):
     return dict(view.items(ACCOUNT))
 
 
+def has_sealed_offers(pilot):
+    return any(any(pilot.view(region).items(SEALING_NAME.encode() + b"/" + SEALED)) for region in OWNERS)
+
+
 def is_settled(pilot):
     """Return whether no money is on its way between the chains."""
     with Store.open(pilot.ledger("hub"), read_only=True) as store:
@@ -174,6 +179,8 @@ def stop_between_settlements(pilot, source):
     """Stop all programs at a moment at which every balance is final."""
     for region in OWNERS:
         pilot.stop(region)
+    # A gateway before 0.5.0 leaves its sealed offers. Their penalty is open until their gate and its deadline are over.
+    pilot.until(lambda: not has_sealed_offers(pilot))
     while True:
         pilot.until(lambda: is_settled(pilot))
         for name in MEMBERS:
