@@ -258,7 +258,7 @@ class _Coupling:
                 if decision.agreement:
                     agent.close()
                     agent.expect_losses(agent.clearing.losses)
-                    return Rehearsed.of(self._grid, self._public, agent, agent.clearing)
+                    return replace(Rehearsed.of(self._grid, self._public, agent, agent.clearing), shares=shares)
             for name, vote in heard.items():
                 if not pb.Vote.FromString(vote).intervals[0].accept:
                     raise MessageError(name, f"it still objects after {DEFAULT_ROUND_LIMIT} rounds")

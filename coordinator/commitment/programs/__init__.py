@@ -15,6 +15,7 @@ grid_rows       the limits of a known grid, which join a program when a solution
 feasibility     whether a unit or a store can keep its own rules
 true_losses     the losses of an interval: their tangents, and cuts for their curvature
 true_grid       the rows of a day's program where one process knows the whole grid
+disclosed_room  the room of responders, from the shares and losses that regions have disclosed
 disclosed_rows  the rows of a day's program where regions have disclosed only their parts
 day_program     any range of days: it commits the units, and then dispatches and prices them
 shares          fixes the shares in the pick-up of lost power

@@ -66,8 +66,11 @@ class AwardRows(PickupRows):
     has rows, such a unit has a column in `at_minimum`, which must be 0 or 1.
     """
 
+    _lost: LostPower
+
     def __init__(self, soft: SoftRows, number: int, lost: LostPower, units: Ranges, flows: Flows) -> None:
         super().__init__(soft, number, lost, units, flows)
+        self.terminals = lost.terminals
         self.awards: dict[int, int] = {}
         self.minimum_mw = np.full(len(lost.terminals), -np.inf)
         self.at_minimum: dict[int, int] = {}

@@ -5,7 +5,7 @@ The formulas are those of `coordinator.market.pickup`. Power is in MW.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import compress
 
 import numpy as np
@@ -14,18 +14,52 @@ from coordinator.commitment.model import MILLION
 from coordinator.market.direct.program import limits_w
 from coordinator.market.outages import OutageFactors
 from coordinator.market.pickup import LEAST_SHARE_BITS
-from topology.arrays import FloatArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 
-_SPARE_ROOM = 0.02
+SPARE_ROOM = 0.02
 """A search knows the losses of lines only roughly. If it left no room to spare, a few kW would set a scarcity price."""
 
 
-class LostPower:
-    """A **loss** is an outage in one of the islands from which it takes power. `network` has all other outages.
+@dataclass(eq=False)
+class LostTotals:
+    """All that room depends on. A **loss** is an outage in one of the islands from which it takes power.
 
-    `terminals` are those of the units that may respond. Each has its `line` and its `bus`. `remains` is by loss and
-    responder: True if the outage leaves that unit in the island. `low_mw` and `high_mw` are the emergency ratings.
+    Each unit that may respond has its `stated_shares`, and its power is the flow on its `line`. Each loss is the sum of
+    the flows on its `failing` lines, with the weights `lost`. `remains` is by loss and responder: True if the outage
+    leaves that unit in the island.
+    """
+
+    stated_shares: FloatArray
+    line: IntArray
+    failing: IntArray
+    lost: FloatArray
+    remains: BoolArray
+
+    def lost_mw(self, flow_mw: FloatArray) -> FloatArray:
+        """Return the size of each loss. It is negative if the island loses a withdrawal."""
+        return np.asarray((self.lost * flow_mw[self.failing]).sum(axis=1))
+
+    def levels(self, lost_mw: FloatArray, shares: FloatArray) -> FloatArray:
+        """Return the MW that each unit of a share picks up after each loss, or NaN if nobody picks up."""
+        remaining = self.remains @ shares
+        has_shares = remaining > shares.sum() / (1 << LEAST_SHARE_BITS)
+        return np.asarray(np.divide(lost_mw, remaining, out=np.full(len(lost_mw), np.nan), where=has_shares))
+
+    def weights_of_loss(self, loss: int) -> list[tuple[int, float]]:
+        """Return the lines whose flows add up to a loss, each with its weight."""
+        return [*compress(zip(self.failing[loss].tolist(), self.lost[loss].tolist(), strict=True), self.lost[loss])]
+
+    def overload_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
+        """Return by how much each line exceeds its emergency rating, by loss and line. Totals know no lines."""
+        return np.zeros((len(levels), 0))
+
+
+class LostPower(LostTotals):
+    """The losses of a known grid. `network` has all other outages.
+
+    `terminals` are those of the units that may respond, each with its `bus`. `low_mw` and `high_mw` are the emergency
+    ratings.
     """
 
     def __init__(self, network: DcNetwork) -> None:
@@ -39,6 +73,7 @@ class LostPower:
         self.network = replace(network, joint_outages=others)
         self.terminals = [terminal for terminal in network.terminals if terminal.share != 0]
         self.is_awarded = any(terminal.share is None for terminal in self.terminals)
+        self.stated_shares = np.array([terminal.share or 0 for terminal in self.terminals], dtype=np.float64)
         line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
         self.bus_of_terminal = {line_of[one.id]: network.from_bus.item(line_of[one.id]) for one in network.terminals}
         """The bus of each terminal, by its line. The flow on that line is the injection at that bus."""
@@ -74,28 +109,13 @@ class LostPower:
         is_cut_off = np.einsum("km,kmj->kj", self.lost, on_failing) > 0.5
         self.remains = (self.island[:, None] == self.island_of_responder) & ~is_cut_off
         if network.resistance is not None:
-            self.lost *= 1 + _SPARE_ROOM
-
-    def lost_mw(self, flow_mw: FloatArray) -> FloatArray:
-        """Return the size of each loss. It is negative if the island loses a withdrawal."""
-        return np.asarray((self.lost * flow_mw[self.failing]).sum(axis=1))
-
-    def levels(self, lost_mw: FloatArray, shares: FloatArray) -> FloatArray:
-        """Return the MW that each unit of a share picks up after each loss, or NaN if nobody picks up."""
-        remaining = self.remains @ shares
-        has_shares = remaining > shares.sum() / (1 << LEAST_SHARE_BITS)
-        return np.asarray(np.divide(lost_mw, remaining, out=np.full(len(lost_mw), np.nan), where=has_shares))
+            self.lost *= 1 + SPARE_ROOM
 
     def overload_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
-        """Return by how much each line exceeds its emergency rating, by loss and line."""
         in_island = (self.island[:, None] == self.island_of_responder) @ shares
         sent_mw = flow_mw + levels[:, None] * (self._sent_flow @ shares - in_island[:, None] * self._centre_flow)
         after_mw = sent_mw + np.einsum("klm,km->kl", self._factors, np.take_along_axis(sent_mw, self.failing, 1))
         return np.asarray(np.fmax(np.maximum(after_mw - self.high_mw, self.low_mw - after_mw), 0))
-
-    def weights_of_loss(self, loss: int) -> list[tuple[int, float]]:
-        """Return the lines whose flows add up to a loss, each with its weight."""
-        return [*compress(zip(self.failing[loss].tolist(), self.lost[loss].tolist(), strict=True), self.lost[loss])]
 
     def weights_of_line(self, loss: int, line: int) -> tuple[list[tuple[int, float]], FloatArray]:
         """Return the flow on a line after a loss: as weights of some flows, and for each MW that a responder adds."""

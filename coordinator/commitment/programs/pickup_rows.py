@@ -18,9 +18,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.programs.formulation import Terms, times
-from coordinator.commitment.programs.lost_power import LostPower
+from coordinator.commitment.programs.lost_power import LostPower, LostTotals
 from coordinator.commitment.programs.soft_rows import MISSED_LIMIT, SoftRows
+from coordinator.commitment.programs.unit_rows import UnitColumns
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 NOTHING_MW = 1e-5
@@ -42,6 +44,21 @@ class Ranges(NamedTuple):
     on: IntArray
     is_certain: BoolArray
 
+    @staticmethod
+    def of_offers(lowest_mw: FloatArray, highest_mw: FloatArray, price_per_mwh: FloatArray) -> Ranges:
+        """Return the ranges of units that always run."""
+        count = len(lowest_mw)
+        return Ranges(lowest_mw, highest_mw, price_per_mwh, np.full(count, ALWAYS_ON), np.ones(count, dtype=np.bool_))
+
+    def commit(self, place: int, output: Output | None, columns: UnitColumns, number: int) -> None:
+        """Let the program decide whether the responder at a place runs in the interval `number`."""
+        output = (output if columns.most[number] else None) or Output(0)
+        self.lowest_mw[place] = output.min_w / MILLION
+        self.highest_mw[place] = output.max_w / MILLION
+        self.price_per_mwh[place] = output.steps[-1][1] / MILLION if output.steps else 0
+        self.on[place] = columns.on[number]
+        self.is_certain[place] = columns.least[number]
+
     @property
     def can_run(self) -> BoolArray:
         return np.asarray(self.lowest_mw < self.highest_mw)
@@ -61,12 +78,11 @@ class Flows(NamedTuple):
 class PickupRows(ABC):
     """The rows of the interval `number`."""
 
-    def __init__(self, soft: SoftRows, number: int, lost: LostPower, units: Ranges, flows: Flows) -> None:
+    def __init__(self, soft: SoftRows, number: int, lost: LostTotals, units: Ranges, flows: Flows) -> None:
         self._soft = soft
         self._program = soft.program
         self._number = number
         self._lost = lost
-        self.terminals = lost.terminals
         self._units = units
         self._flows = flows
         self._remains = lost.remains & units.can_run
@@ -114,6 +130,7 @@ class PickupRows(ABC):
 
     def _add_line(self, loss: int, line: int, picked_up: dict[int, Terms]) -> None:
         """Limit a line after a loss, given what each responder picks up."""
+        assert isinstance(self._lost, LostPower), "only a known grid has overloads"
         of_flows, factors = self._lost.weights_of_line(loss, line)
         terms = self._sum(of_flows)
         for unit, own in picked_up.items():
@@ -136,10 +153,9 @@ def _worst(missed_mw: FloatArray) -> list[int]:
 class StatedRows(PickupRows):
     """The rows of an interval whose units state their shares."""
 
-    def __init__(self, soft: SoftRows, number: int, lost: LostPower, units: Ranges, flows: Flows) -> None:
+    def __init__(self, soft: SoftRows, number: int, lost: LostTotals, units: Ranges, flows: Flows) -> None:
         super().__init__(soft, number, lost, units, flows)
-        shares = np.array([terminal.share for terminal in lost.terminals], dtype=np.float64)
-        self._shares = shares / shares.max(initial=1)
+        self._shares = lost.stated_shares / lost.stated_shares.max(initial=1)
         self._picked_up: dict[int, dict[int, Terms]] = {}
         self._has_line_row: set[tuple[int, int]] = set()
 

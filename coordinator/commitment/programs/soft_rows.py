@@ -60,6 +60,7 @@ class SoftRows:
         self.misses: list[Miss] = []
         self.names: dict[int, str] = {}
         self._room_per_mwh = shortage_price(rules) / MILLION
+        self._overload_per_room = rules.line_violation_micro_per_mwh / shortage_price(rules)
         self.missing_rooms: list[int] = []
         """The columns of the room that responders lack. The market does without it too, so it is no miss."""
 
@@ -72,6 +73,11 @@ class SoftRows:
         """Add a column for the room that responders lack, at this share of the price of missing reserve."""
         self.missing_rooms.append(self.program.column(0, np.inf, share * self._room_per_mwh * self.weight_h[number]))
         return self.missing_rooms[-1]
+
+    def add_room(self, number: int, terms: Terms, low: float, high: float) -> int:
+        """Add a weighted limit on room. As in the market, a miss costs the price of an overload times that weight."""
+        missing = [(self.missing_room(number, self._overload_per_room), sign) for sign in (1, -1)]
+        return self.program.row([*terms, *missing], low, high)
 
     def add(self, number: int, terms: Terms, low: float, high: float, weight: int) -> int:
         """Add the row `low <= terms + under - over <= high`, and return its position."""

@@ -22,16 +22,15 @@ from coordinator.commitment.disclosure import (
     disclosure_of,
     site_aliases,
 )
-from coordinator.commitment.model import MILLION, Output, Store
+from coordinator.commitment.model import MILLION, Store
 from coordinator.commitment.programs.award_rows import AwardRows
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.lost_power import LostPower
-from coordinator.commitment.programs.pickup_rows import ALWAYS_ON, Flows, PickupRows, Ranges, StatedRows
+from coordinator.commitment.programs.pickup_rows import Flows, PickupRows, Ranges, StatedRows
 from coordinator.commitment.programs.soft_rows import MISSED_BALANCE, MISSED_LIMIT, Balance, SoftRows
 from coordinator.commitment.programs.true_losses import Cut, LinearFlow
 from coordinator.commitment.programs.unit_rows import UnitColumns
-from coordinator.commitment.reserves import shortage_price
 from coordinator.commitment.storage import power_range_w
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.limits import Operation
@@ -77,8 +76,6 @@ class TrueGrid:
         self.is_short = False
         """True if no plan can avoid a shortage. A program's misses then cost the market's penalties."""
         self._rules = rules
-        self.overload_per_room = rules.line_violation_micro_per_mwh / shortage_price(rules)
-        """The price of an overload, as a multiple of that of missing room."""
         distinct = {id(network): network for network in networks}
         lost = {key: LostPower(network) for key, network in distinct.items() if _lacks_shares(network)}
         self.lost = [lost.get(id(network)) for network in networks]
@@ -150,23 +147,15 @@ class TrueGrid:
         """Return the units that may respond in an interval, given the columns of each region's committed units."""
         lost = self.lost[number]
         assert lost is not None, "the network has no shares yet"
-        lowest_mw, highest_mw, price_per_mwh = offered_mw[:, lost.bus]
-        on = np.full(len(lost.bus), ALWAYS_ON)
-        is_certain = np.ones(len(lost.bus), dtype=np.bool_)
+        ranges = Ranges.of_offers(*offered_mw[:, lost.bus])
         place_of = {terminal.id: place for place, terminal in enumerate(lost.terminals)}
         for day, own in zip(self.days, units, strict=True):
             span, in_span = day.span_of(number)
             columns_of = dict(zip(disclosed_order(day), own, strict=False))
             for unit in span.assets.units:
                 if (place := place_of.get(day.site_of[unit.name])) is not None:
-                    columns = columns_of[unit.name]
-                    output = (unit.output(in_span) if columns.most[number] else None) or Output(0)
-                    lowest_mw[place] = output.min_w / MILLION
-                    highest_mw[place] = output.max_w / MILLION
-                    price_per_mwh[place] = output.steps[-1][1] / MILLION if output.steps else 0
-                    on[place] = columns.on[number]
-                    is_certain[place] = columns.least[number]
-        return Ranges(lowest_mw, highest_mw, price_per_mwh, on, is_certain)
+                    ranges.commit(place, unit.output(in_span), columns_of[unit.name], number)
+        return ranges
 
     def feeder_rows(self) -> list[list[FeederRows]]:
         """Return the feeders of each interval, with the rows of the last solution."""
@@ -495,10 +484,8 @@ class TrueRows:
         return {place: limits.line.item(place) for place in np.flatnonzero(limits.is_room).tolist()}
 
     def _add_room_row(self, interval: _Interval, on_buses: FloatArray, low: float, high: float) -> None:
-        """Add a weighted limit on room. As in the market, a miss costs the price of an overload times that weight."""
         terms, fixed_mw = self._terms(interval, on_buses, 0.0)
-        terms += ((self._soft.missing_room(interval.number, self.grid.overload_per_room), sign) for sign in (1, -1))
-        interval.rows.append(self._soft.program.row(terms, low - fixed_mw, high - fixed_mw))
+        interval.rows.append(self._soft.add_room(interval.number, terms, low - fixed_mw, high - fixed_mw))
         interval.factors.append(on_buses)
 
     def _add_soft_row(self, interval: _Interval, on_buses: FloatArray, low: float, high: float, weight: int) -> int:

@@ -5,6 +5,7 @@ This is the market's ordinary coupling, so it covers whatever the market enforce
 coupling       the offers of a rehearsal, and its outcome
 feeder_limits  the rows that keep the voltages and currents of feeders
 known_grid     all rows that the rehearsals of a day have found
+pickups        the responders and the losses of power that a region discloses
 """
 
 from coordinator.commitment.rehearsal.coupling import (
@@ -19,12 +20,14 @@ from coordinator.commitment.rehearsal.coupling import (
     step_table,
 )
 from coordinator.commitment.rehearsal.known_grid import KnownGrid
+from coordinator.commitment.rehearsal.pickups import disclosed_pickups
 
 __all__ = [
     "KnownGrid",
     "OperatingPoint",
     "Rehearsal",
     "Rehearsed",
+    "disclosed_pickups",
     "extreme_rehearsal",
     "planned_outputs",
     "rehearsal",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -52,7 +52,7 @@ class Rehearsal(NamedTuple):
     planned_w: Sequence[Mapping[str, int]] = ()
     """The injection that a plan with prices expects at each site."""
     available_w: Sequence[Mapping[str, PowerRange]] = ()
-    """The whole range of the planned unit at each site. Its offer may be narrower."""
+    """The whole range of the unit at each site. A plan or an award of reserve may narrow its offer."""
 
     def responders(self, number: int, shares: Mapping[str, int]) -> tuple[Responder, ...]:
         """Return the region's units that pick up lost power in an interval, given the shares by terminal."""
@@ -62,7 +62,8 @@ class Rehearsal(NamedTuple):
 def _available_w(day: RegionDay) -> list[dict[str, PowerRange]]:
     """Return the `available_w` of a day and its look-ahead."""
     return [
-        {
+        offered_ranges_w(span.offers[place])
+        | {
             day.site_of[unit.name]: (output.min_w, output.max_w)
             for unit in span.assets.units
             if (output := unit.output(place))
@@ -88,6 +89,8 @@ class Rehearsed:
     site_w: IntArray | None = None
     has_shares: bool = False
     """True if any region has responders. The limits after outages then hold only for this interval."""
+    shares: Mapping[str, int] = field(default_factory=dict)
+    """The share of each unit that picks up lost power if it runs, by terminal."""
 
     @staticmethod
     def of(grid: RegionGrid, public: PublicNetwork, agent: RegionAgent, clearing: Clearing) -> Rehearsed:
@@ -117,6 +120,12 @@ class Rehearsed:
             loss_rows=self.loss_rows and counted_once(self.loss_rows),
             voltages=voltages,
         )
+
+    @property
+    def island_of_bus(self) -> IntArray:
+        """The AC component of each of the region's buses, as all regions number them."""
+        components = self.grid.network.components
+        return np.asarray(self.public.component_of(self.grid.index, components[self.grid.boundary])[components])
 
     @property
     def zone_owners(self) -> list[str]:
@@ -309,7 +318,7 @@ def rehearse(
         if session not in latest or _depends_on_offers(session):
             latest[session] = _coupled(session, number, steps)
         for own, part in zip(found, latest[session], strict=True):
-            own.append(part)
+            own.append(replace(part, shares=shares[number]) if shares else part)
     return found
 
 

@@ -166,9 +166,9 @@ class KnownGrid:
         public = first.public
         at_sites = {row: (values_at_sites(grid.network, slopes), w) for row, (slopes, w) in of_feeders.items()}
         limits = self._limits[key] | at_sites
-        network, shared, count = grid.network, public.interconnection, public.component_count
-        component = public.component_of(grid.index, network.components[grid.boundary])[network.components]
-        balances = values_at_sites(network, (component == np.arange(count)[:, None]).astype(np.float64))
+        shared = public.interconnection
+        count = public.component_count
+        balances = values_at_sites(grid.network, (first.island_of_bus == np.arange(count)[:, None]).astype(np.float64))
         factors = np.vstack([balances, *(factors for factors, _ in limits.values())])
         return PrivateRows(
             site_position(grid),
@@ -176,7 +176,7 @@ class KnownGrid:
             (*[Bounds("balance", 0, 0)] * count, *limits),
             tuple(map(Bounds, shared.link_ids, shared.link_min_w.tolist(), shared.link_max_w.tolist())),
             factors,
-            _link_factors(grid, factors, len(shared.link_ids)),
+            link_factors(grid, factors, len(shared.link_ids)),
             np.array([*[0.0] * count, *(fixed_w for _, fixed_w in limits.values())]),
         )
 
@@ -248,12 +248,13 @@ def _with_loss_rows(
         rows=(*network.rows, *[Bounds(rows.names[zone], min_w, 0) for zone in zones] * len(rehearsals)),
         links=(*network.links, *(Bounds(rows.names[zone], -NO_LIMIT_W, NO_LIMIT_W) for zone in zones)),
         site_factors=factors,
-        link_factors=np.hstack([_link_factors(rehearsed.grid, factors, len(network.links)), zone_factors]),
+        link_factors=np.hstack([link_factors(rehearsed.grid, factors, len(network.links)), zone_factors]),
         fixed_w=fixed_w,
     )
 
 
-def _link_factors(grid: RegionGrid, site_factors: FloatArray, link_count: int) -> FloatArray:
+def link_factors(grid: RegionGrid, site_factors: FloatArray, link_count: int) -> FloatArray:
+    """Return a region's part in the factors of all links, given those of its sites in some rows."""
     factors = np.zeros((len(site_factors), link_count))
     for end in grid.link_ends:
         factors[:, end.link] += end.sign * site_factors[:, end.bus]

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, RegionDay, Turn
+from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, Loss, Pickup, RegionDay, Turn
 from coordinator.commitment.model import Assets, CommitmentError, Output, State, Unit
 from coordinator.commitment.rehearsal import Rehearsal, rehearse
 from coordinator.commitment.stage import region_stage
@@ -98,6 +98,10 @@ def with_decision(turn, region, on):
     [
         (Disclosure, lambda one: replace(one, region="west"), "its name, intervals or limits differ"),
         (Disclosure, lambda one: replace(one, sites=(7,)), "do not fit together"),
+        (Disclosure, lambda one: replace(one, pickups=(Pickup((), ()),)), "do not fit together"),
+        (Disclosure, lambda one: replace(one, pickups=(Pickup(((7, 0, 1),), ()),) * 3), "do not fit together"),
+        (Disclosure, lambda one: replace(one, pickups=(Pickup(((0, 0, 0),), ()),) * 3), "do not fit together"),
+        (Disclosure, lambda one: replace(one, pickups=(Pickup((), (Loss("", 0, ((7, 1),), 0),)),) * 3), "do not fit"),
         (Disclosure, lambda one: replace(one, assets=Assets(3, 3600, (replace(GAS, min_up=0),))), "minimum times"),
         (Turn, lambda one: with_decision(one, "west", ((True, False, True),)), "does not keep the decisions"),
         (Turn, lambda one: with_decision(one, "east", ()), "does not decide about each"),

@@ -109,6 +109,15 @@ def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
         assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
+@pytest.mark.sample(1, keep=[2327, 2328])
+@pytest.mark.parametrize("seed", range(2300, 2340))
+def test_the_plan_of_a_consortium_keeps_room_as_one_program_does(seed, monkeypatch):
+    plan_privately(monkeypatch)
+    features, market = draw_market(seed, wider=["consortium", "stated shares"])
+    key = "day_ahead" if seed % 2 and not (market.store and market.has_losses) else "commitment"
+    assert_law(market, simulated_stages(market, key), features)
+
+
 @pytest.mark.parametrize("seed", [1218, 1301, 1327, 1378])
 def test_a_consortium_stores_energy_for_the_losses_and_prices_of_the_next_day(seed, monkeypatch):
     plan_privately(monkeypatch)

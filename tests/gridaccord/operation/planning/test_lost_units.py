@@ -37,6 +37,24 @@ def test_a_plan_keeps_the_line_free_for_the_pick_up(tmp_path):
     assert not checks.positions.failures
 
 
+def test_a_plan_starts_a_unit_for_the_room_that_another_region_needs(tmp_path):
+    """The hydro plant can replace 2 of the sun's 3 MW, and the turbine would serve the rest, for 240 an hour.
+
+    With the engine at its minimum, the sun serves 2.5 MW, and each responder replaces half. An hour then costs 150.
+    """
+    files = {
+        "units.csv": "id,bus,kind,min_mw,max_mw,pickup_share\n"
+        "hydro,dam,hydro,0,2,1\nsun,pass,solar,0,3,\nengine,square,gas,0.5,2,1\nturbine,square,gas,0,2,\n",
+        "cost_polynomials.csv": "unit,c0,c1\nhydro,0,50\nsun,0,0\nengine,0,300\nturbine,0,240\n",
+        "stores.csv": TOWN["stores.csv"],
+    }
+    with pilot(tmp_path, series([3] * 2, sun_mw=[3] * 2) | files, is_shared=True, security=["unit-sun"]) as live:
+        upland, town = live.plan(hours(0, 2))
+    assert sold_mw(town.planned, "unit-engine") == pytest.approx([0.5] * 2, abs=1e-3)
+    assert sold_mw(upland.planned, "unit-sun") == pytest.approx([2.5] * 2, abs=1e-3)
+    assert "plan-not-settled" not in [diagnostic.code for diagnostic in (*upland.diagnostics, *town.diagnostics)]
+
+
 def test_real_time_keeps_the_line_free_and_each_member_verifies_it(tmp_path):
     town = {
         "load-square": Curve(-1_500_000, ()),
