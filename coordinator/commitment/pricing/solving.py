@@ -37,7 +37,7 @@ class Region(NamedTuple):
     """What all know of a region. `planned` has the plan's powers as positions, and zeros for the bids.
 
     `water_values` has what a MWh is worth in some stores as the day ends, by name. `anchors` and `rehearsed`
-    are as disclosed, and so are the number of its `rounded_inputs` and its `reserve_anchors`.
+    are as disclosed, and so are the number of its `rounded_inputs`, its `reserve_anchors` and `rehearsed_link_w`.
     """
 
     assets: Assets
@@ -49,6 +49,7 @@ class Region(NamedTuple):
     rehearsed: tuple[tuple[tuple[str, ...], tuple[int, ...]], ...] = ()
     rounded_inputs: int = 0
     reserve_anchors: tuple[tuple[str, tuple[int, ...]], ...] = ()
+    rehearsed_link_w: tuple[tuple[int, ...], ...] = ()
 
 
 class _Placed(NamedTuple):
@@ -205,6 +206,10 @@ class Market:
         program, place = self.program, self._terms.intervals[number].network
         network = self._terms.networks[place]
         links = [program.column(one.min_w / MILLION, one.max_w / MILLION) for one in network.links]
+        # With marginal losses, any flow on a link that is not full seems as good as the rehearsed one.
+        if rehearsed_w := self._regions[0].rehearsed_link_w:
+            for link, flow_w in zip(links, rehearsed_w[number], strict=False):
+                self._prefer([(link, 1)], flow_w)
         rows: list[Expression] = [[] for _ in network.rows]
         held: dict[str, Expression] = {one.name: [] for one in self._required}
         for region, placed in zip(self._regions, self.placed, strict=True):

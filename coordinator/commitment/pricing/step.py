@@ -212,6 +212,7 @@ def _region(disclosure: Disclosure, plan: Plan) -> Region:
         rehearsed=tuple((tuple(map(str, at_bus)), power_w) for at_bus, power_w in disclosure.rehearsed),
         rounded_inputs=disclosure.rounded_inputs,
         reserve_anchors=disclosure.reserve_anchors,
+        rehearsed_link_w=disclosure.rehearsed_link_w,
     )
 
 

@@ -87,6 +87,7 @@ class Rehearsed:
     losses: Losses | None = None
     voltages: Voltages | None = None
     site_w: IntArray | None = None
+    link_w: tuple[int, ...] = ()
     has_shares: bool = False
     """True if any region has responders. The limits after outages then hold only for this interval."""
     shares: Mapping[str, int] = field(default_factory=dict)
@@ -97,7 +98,7 @@ class Rehearsed:
         loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
         loss_w = clearing.loss_w.astype(np.float64)
         site_w = agent.injection_w(clearing.accepted_w)
-        solved = clearing.losses, clearing.voltages, site_w
+        solved = clearing.losses, clearing.voltages, site_w, agent.link_w
         return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, *solved, agent.has_shares)
 
     def part_of(self, member: RegionGrid) -> Rehearsed:

@@ -134,7 +134,7 @@ class KnownGrid:
             if self._exact_w and site_w is not None:
                 network, site_w = _through_plan(network, site_w, self._exact_w[number], self._market_w[number])
             networks.append(_with_loss_rows(network, [rehearsed], regions, 0))
-            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w)
+            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w, rehearsed.link_w)
         return networks, states
 
     def with_tangents(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:

@@ -144,6 +144,7 @@ class RoundResult:
     balanced: bool
     cost_price: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     """The shadow prices of the rows with a cost."""
+    link_w: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
