@@ -95,11 +95,10 @@ class RunningStores:
         self._numbers = numbers
         self._next_plan = numbers.start
         sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
-        # Positions at prices with wrong marginal losses are not the optimum, so real time must find that. But a
-        # consortium's stores keep theirs despite the usual error, or they would trade with the holders of reserve.
+        # Positions at prices with wrong marginal losses are not the optimum, so real time must find that. But stores
+        # keep theirs despite the usual error. The look-ahead knows ramps and reserve less well than the sale did.
         mispriced = loss_price_warning(day.stage.planned.values())
-        is_rehearsed = any(priced.terms.has_rehearsed_losses for priced in day.priced.values())
-        self._has_optimal_positions = not mispriced or (mispriced.is_note and is_rehearsed)
+        self._has_optimal_positions = not mispriced or mispriced.is_note
         self._position_w = np.array([sold_w[store.name] for store in self._stores], dtype=np.float64).T
         prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
         self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO

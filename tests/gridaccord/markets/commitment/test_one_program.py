@@ -2,14 +2,17 @@
 
 import pytest
 
+import gridaccord as ga
 from tests.gridaccord.markets.support.planned_draws import draw_market
 from tests.gridaccord.markets.support.planned_law import (
+    _study,
     assert_law,
     assert_law_for_rehearsed_losses,
     simulated_stages,
     stages_on_chains,
 )
 from tests.gridaccord.markets.support.private_stage import plan_privately
+from tests.support.diagnostics import codes_of
 
 pytestmark = pytest.mark.slow
 
@@ -58,7 +61,7 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2092, 2101, 2122])
+@pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2081, 2092, 2101, 2122])
 @pytest.mark.parametrize("seed", range(2000, 2200))
 def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
     shares = "stated shares" if seed < 2100 else "awarded shares"
@@ -82,6 +85,14 @@ def test_losses_alone_start_no_unit_beside_the_plan():
     _, real_time = simulated_stages(market, "day_ahead")
     assert real_time.dispatch_mw["gas"].tolist() == [0] * 4
     assert real_time.prices.min(axis=None) > 18
+
+
+def test_a_link_sells_the_flow_at_which_its_losses_were_taken():
+    """In the last hour, the link is not full. Any flow then seems optimal to a sale with marginal losses."""
+    _, market = draw_market(2076, wider=["stated shares", "three regions"])
+    with pytest.warns(ga.DiagnosticWarning):
+        result = _study(market, day_ahead=True).simulate()
+    assert {"day-ahead-loss-price", "day-ahead-loss-factors"}.isdisjoint(codes_of(result.diagnostics))
 
 
 def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery():
