@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
-from itertools import compress
+from itertools import chain, compress
 from typing import NamedTuple
 
 import numpy as np
@@ -151,6 +151,11 @@ class ContingencyAnalysis:
                 change_w[row, outage.cut_off] = -point.injection_w[outage.cut_off]
                 is_supplied[row, outage.cut_off] = False
         survives &= is_supplied[:, units.bus]
+        has_links = any(kind == "link" for kind, _ in point.infeeds)
+        for row, outage in enumerate(outages if has_links else ()):
+            change_w[row] += self._cut_exports_w(
+                outage, point, change_w[row], units.bus[survives[row]], is_supplied[row]
+            )
         picked_up_w = np.zeros(survives.shape)
         missing_w = np.zeros(len(outages))
         for island in np.unique(island_of[change_w.any(axis=0)]).tolist():
@@ -165,6 +170,29 @@ class ContingencyAnalysis:
             for row in np.flatnonzero(np.abs(rest_w) > 1).tolist():
                 change_w[row] += _last_resort_w(point, change_w[row], is_inside & is_supplied[row], rest_w[row])
         return Rebalanced(change_w, picked_up_w, missing_w)
+
+    def _cut_exports_w(
+        self, outage: Outage, point: OperatingPoint, change_w: FloatArray, responding: IntArray, is_supplied: BoolArray
+    ) -> FloatArray:
+        """Return how the links change that export from an island without responders, such as an offshore wind farm.
+
+        Their converters hold the island's frequency, so they export less by what it loses.
+        """
+        island_of = self.network.components
+        lost_w = -np.bincount(island_of, change_w)
+        lost_w[island_of[responding]] = 0
+        cut_w = np.zeros(len(change_w))
+        for island in np.flatnonzero(lost_w > 1).tolist():
+            exports = [
+                ends
+                for (kind, name), ends in point.infeeds.items()
+                if kind == "link" and name not in outage.elements.links and all(is_supplied[bus] for bus, _ in ends)
+                if sum(end_w for bus, end_w in ends if island_of[bus] == island) < -1
+            ]
+            export_w = -sum(end_w for ends in exports for bus, end_w in ends if island_of[bus] == island)
+            for bus, end_w in chain(*exports):
+                cut_w[bus] -= end_w * min(lost_w[island] / export_w, 1)
+        return cut_w
 
 
 def _add_at_buses(change_w: FloatArray, bus: IntArray, power_w: FloatArray) -> None:

@@ -1,0 +1,30 @@
+"""An island without responders, such as an offshore wind farm, passes the loss of a unit on through its links."""
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.markets.support.secured_cases import LINES, written
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+
+def offshore(gas_mw):
+    return {
+        "buses": "id,demand_mw\nsea,0\ncoast,0\ncity,150",
+        "branches": LINES + "line,coast,city,0,0.1,500,500",
+        "units": f"id,bus,kind,min_mw,max_mw,pickup_share\nwind,sea,wind,0,100,0\ngas,city,gas,0,{gas_mw},1",
+        "links": "id,from_bus,to_bus,min_mw,max_mw\ncable,sea,coast,-100,100",
+        "cost_polynomials": "unit,c0,c1\nwind,0,0\ngas,0,50",
+    }
+
+
+def test_the_shore_replaces_a_lost_wind_farm(tmp_path):
+    result = ga.Study(written(tmp_path / "case", offshore(200)), security=["unit-wind", "links"]).simulate()
+    assert result.totals["production_cost"] == pytest.approx(50 * 50)
+    assert "missing-pickup" not in {diagnostic.code for diagnostic in result.diagnostics}
+
+
+def test_the_check_finds_what_the_shore_lacks(tmp_path):
+    """Gas makes 50 MW, and has room for only 70 of the wind farm's 100 MW."""
+    result = ga.Study(written(tmp_path / "case", offshore(120)), security="unit-wind").simulate()
+    assert any("30 MW would be missing" in str(diagnostic) for diagnostic in result.diagnostics)
