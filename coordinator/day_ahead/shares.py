@@ -13,7 +13,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import Context
 from topology.grid import Terminal, terminal_site
-from topology.pickup import LARGEST_SHARE, Responder, running_responders
+from topology.pickup import LARGEST_SHARE, Responder, running_responders, shares_in_force
 
 
 def check_shares(region: RegionIntervals, given: DayPlan) -> None:
@@ -47,9 +47,8 @@ def sold_responders(terminals: Iterable[Terminal], planned: DayPlan, number: int
         if plan.on[number] and (output := unit.output(number)):
             outputs[unit.name] = output
     awarded = {terminal_site(name): shares[number] for name, shares in planned.shares}
-    shares = {one.id: awarded.get(one.id, 0) if one.share is None else one.share for one in terminals}
     ranges_w = {terminal_site(name): (output.min_w, output.max_w) for name, output in outputs.items()}
-    return running_responders(shares, ranges_w, {})
+    return running_responders(shares_in_force(terminals, awarded), ranges_w, {})
 
 
 def note_shares(context: Context, planned: DayPlan, gate: Interval) -> None:

@@ -301,7 +301,7 @@ def _topology_key(network: DcNetwork) -> Hashable:
 
 @dataclass
 class _Lasting:
-    """What the factors of all intervals share."""
+    """The parts of the factors that are the same in all intervals."""
 
     sieve: OutageSieve | None = None
     replacements: dict[int, Replacement] = field(default_factory=dict)

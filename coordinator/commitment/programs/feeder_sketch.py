@@ -25,7 +25,7 @@ _BEST_IF_HIGH = ("charge_efficiency", "discharge_efficiency", "kept")
 
 
 class Sketch(NamedTuple):
-    """What one feeder states: its offers and its most export in each period, and its stores. It shows no line."""
+    """A feeder's offers and its highest export in each period, and its stores. The record shows no line."""
 
     periods: Sequence[Period]
     limits: StoreLimits

@@ -13,7 +13,7 @@ from coordinator.interval.statements.schedules import ROWS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record, Size
 from topology.grid import TERMINAL, Terminal, terminal_site
-from topology.pickup import Responder, running_responders
+from topology.pickup import Responder, running_responders, shares_in_force
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class PlannedShare(Record):
 
 @dataclass(frozen=True, slots=True)
 class PlannedShares(Record):
-    """What the plan says about the responders of an interval, as its gate closes."""
+    """The planned shares of an interval, as they stand when its gate closes."""
 
     interval: Interval
     units: Annotated[tuple[PlannedShare, ...], Size(0, ROWS_MAX)]
@@ -36,14 +36,10 @@ class PlannedShares(Record):
 def responders_of(
     terminals: Iterable[Terminal], offers: Mapping[str, Curve], planned: Iterable[PlannedShare]
 ) -> tuple[Responder, ...]:
-    """Return the responders at these terminals. A share in the grid comes first, so no plan can change it."""
+    """Return the responders at these terminals."""
     unit_at = {terminal_site(unit.resource): unit for unit in planned}
-    shares = {}
-    offered_w = {}
-    for terminal in terminals:
-        unit = unit_at.get(terminal.id)
-        shares[terminal.id] = (unit.share if unit else 0) if terminal.share is None else terminal.share
-        if offer := offers.get(terminal.id.removesuffix(TERMINAL)):
-            offered_w[terminal.id] = offer.fixed_w, offer.fixed_w + sum(step.width_w for step in offer.steps)
+    shares = shares_in_force(terminals, {site: unit.share for site, unit in unit_at.items()})
+    offer_at = {site: offers.get(site.removesuffix(TERMINAL)) for site in shares}
+    offered_w = {site: (offer.fixed_w, offer.highest_w) for site, offer in offer_at.items() if offer}
     available_w = {site: unit.available_w for site, unit in unit_at.items() if unit.available_w}
     return running_responders(shares, offered_w, available_w)

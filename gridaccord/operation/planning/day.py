@@ -103,7 +103,7 @@ class Result:
     views: Views | None = field(default=None, compare=False, repr=False)
     """The chains from which a new plan was made."""
     awaits_parent: bool = False
-    """Whether a feeder has sent its parent resources to plan."""
+    """True if a feeder has sent its parent resources to plan."""
 
     @property
     def warnings(self) -> list[str]:
