@@ -20,7 +20,8 @@ def disclosed_pickups(day: RegionDay, intervals: Sequence[Rehearsed]) -> tuple[P
     if day.is_before_v10:
         return ()
     sites = [site for site, _ in site_aliases(day)]
-    distinct = {id(rehearsed.grid.network): rehearsed for rehearsed in intervals}
+    # Intervals with the same lines and tie-lines have the same object as their grid.
+    distinct = {id(rehearsed.grid): rehearsed for rehearsed in intervals}
     outages = {key: [*_lost_sites(rehearsed)] for key, rehearsed in distinct.items()}
     pickups = []
     for number, rehearsed in enumerate(intervals):
@@ -32,7 +33,7 @@ def disclosed_pickups(day: RegionDay, intervals: Sequence[Rehearsed]) -> tuple[P
             for alias, site in enumerate(sites)
             if site in position and rehearsed.shares.get(site)
         )
-        losses = _losses(rehearsed, outages[id(rehearsed.grid.network)], position, sites, span.offers[place])
+        losses = _losses(rehearsed, outages[id(rehearsed.grid)], position, sites, span.offers[place])
         # The order of the outages must tell nothing about the grid.
         pickups.append(Pickup(tuple(responders), tuple(sorted(losses, key=Loss.encode))))
     return tuple(pickups) if any(pickup.responders or pickup.losses for pickup in pickups) else ()
@@ -74,6 +75,6 @@ def _losses(
             np.append(at_sites[places], link_factors(rehearsed.grid, at_sites[None], link_count)) * FACTOR_ONE
         )
         terms = tuple((place, factors.item(place)) for place in np.flatnonzero(factors).tolist())
-        lost_w = round(at_sites @ fixed_w)
+        lost_w = round(float(at_sites @ fixed_w))
         if terms or lost_w:
             yield Loss(name, island, terms, lost_w)
