@@ -14,6 +14,8 @@ from fractions import Fraction
 from itertools import permutations
 from math import floor
 
+import numpy as np
+
 from coordinator.commitment.pricing.result import Border
 from coordinator.interval.statements.sheets import End
 from coordinator.market.coupling.agreement import PublicOutcome
@@ -204,13 +206,13 @@ def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
     """Return the shadow price that the limits after outages put on each line, by its owner and name."""
     names = [(one.owner, tie_name(one.branch) if one.owner == TIE else one.branch) for one in outcome.flowgates]
     limits, found = outcome.outages, Counter[tuple[int, str]]()
-    columns = (limits.line, limits.outage, limits.factor, limits.shadow_price)
-    for line, outage, factor, shadow_price in zip(*(column.tolist() for column in columns), strict=True):
-        found[names[line]] += shadow_price
-        found[names[outage]] += _times(factor, shadow_price)
-    for row in zip(limits.more.tolist(), limits.more_factor.tolist(), limits.shadow_price.tolist(), strict=True):
-        for outage, factor in zip(*row[:2], strict=True):
-            found[names[outage]] += _times(factor, row[2])
+    lines = np.c_[limits.line, limits.outage, limits.more].tolist()
+    factors = np.c_[limits.factor, limits.more_factor].tolist()
+    rows = zip(lines, factors, limits.weight.tolist(), limits.shadow_price.tolist(), strict=True)
+    for row, own, weight, price in rows:
+        # The price of a responder's room belongs to the row times its weight.
+        for line, factor in zip(row, (_FACTORS_PER_ONE, *own), strict=True):
+            found[names[line]] += _times(_times(factor, weight), price)
     return found
 
 
