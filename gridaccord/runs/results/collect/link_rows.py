@@ -55,5 +55,4 @@ def _real_bus(network: DcNetwork, bus: int) -> str:
     conversions = network.conversions
     if name.endswith(END) and (converter := name.removesuffix(END) + LOSSES) in conversions.ids:
         bus = int(conversions.bus[conversions.converter == conversions.ids.index(converter)][-1])
-    name = network.bus_ids[bus]
-    return next((terminal.bus for terminal in network.terminals if terminal.id == name), name)
+    return network.real_id[network.bus_ids[bus]]
