@@ -35,7 +35,7 @@ screening/    finds the outages that overload lines
 ac/           the AC power flow of a dispatch
 graphs        a grid as a networkx graph, and the edits of such a graph
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
-chain_outages  chooses the lost units, links and plants that chains secure
+chain_outages  checks that chains can secure the lost units, links and plants
 bidding_feeders  splits off the regions that hang on one bus, and bid there as one resource
 case_archive  saves a case as it is in memory, for a run that must not read its files again
 case_files    the files of a case, and the user's choice of regions

@@ -404,7 +404,7 @@ OUTAGE_SPLITS_GRID = Code(
     "outage-splits-grid",
     Kind.EVENT,
     "the market leaves out an outage that would split the grid, with supply on either side",
-    "add `units` to `security`, or name the outage there. On chains, it must cut off no end of a tie-line",
+    "add `units` to `security`, or name the outage there",
 )
 OUTAGE_CUTS_OFF_DEMAND = Code(
     "outage-cuts-off-demand",
@@ -426,13 +426,6 @@ N_1_ONLY_BRANCHES = Code(
     "`n-1` secures only branches, and no units or links",
     "add `units` and `links` to `security`",
 )
-NAMED_OUTAGE_SPLITS_GRID = Code(
-    "named-outage-splits-grid",
-    Kind.INEXACT_RESULT,
-    "chains leave out a named outage that splits the grid, because it cuts off an end of a tie-line",
-    "study this outage with `clear`",
-    _SECURE,
-)
 LINK_WITHOUT_RATING = Code(
     "link-without-rating",
     Kind.SUSPECT_INPUT,
@@ -446,13 +439,6 @@ OUTAGE_CUTS_OFF_BUS = Code(
     "an outage of several branches cuts off a bus that has power, but that the market takes as empty",
     "state a demand for that bus in buses.csv, and study the outage with `clear`",
     (*MARKET, "security"),
-)
-INJECTION_OUTAGE_NOT_SECURED = Code(
-    "injection-outage-not-secured",
-    Kind.INEXACT_RESULT,
-    "chains leave out an outage with a unit or a link, because no region can compute it alone",
-    "study these outages with `clear`, or choose regions so that each outage lies in one",
-    _SECURE,
 )
 EMERGENCY_RATING_BELOW_NORMAL = Code(
     "emergency-rating-below-normal",

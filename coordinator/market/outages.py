@@ -37,7 +37,7 @@ from topology.dc import (
     splitting_branches,
     splitting_sets,
 )
-from topology.lost_infeed import LostInfeed, lost_infeeds
+from topology.lost_infeed import Graph, LostInfeed, lost_infeeds
 from topology.pickup import NO_SHARES
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
 from topology.screening.wanted import Wanted
@@ -281,9 +281,10 @@ def joints_on(outages: Sequence[JointOutage], line_ids: Sequence[str], ends: tup
 
 def joints_of(network: DcNetwork, ends: tuple[IntArray, IntArray]) -> list[Joint]:
     """Return the joint outages of a whole network or a region. `ends` is the graph in which its lines come first."""
+    graph = Graph(network.bus_ids, network.branch_ids, *ends)
     terminals = {terminal.id for terminal in network.terminals}
     of_lines = [one for one in network.joint_outages if not one.cut_off and terminals.isdisjoint(one.choices[0])]
-    infeeds = (Joint(outage.name, outage.failing, outage) for outage in lost_infeeds(network, ends))
+    infeeds = (Joint(outage.name, outage.failing, outage) for outage in lost_infeeds(network, graph))
     return [*joints_on(of_lines, network.branch_ids, ends), *infeeds]
 
 
@@ -397,9 +398,7 @@ class OutageFactors:
             infeed = self.joints[joint].infeed
             assert infeed is not None, "the outage takes power from an island"
             assert self.pickup is not None, "such outages need a pick-up"
-            lines = infeed.failing[infeed.is_opened]
-            opened = (self._response(lines), self._susceptance[lines]) if lines.size else None
-            first = self.pickup.replacement(infeed, opened)
+            first = self.pickup.replacement(infeed)
             if (len(self._lasting.replacements) + 1) * 2 * first.factors.size <= _KEPT_ENTRIES:
                 self._lasting.replacements[joint] = first
         return first

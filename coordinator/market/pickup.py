@@ -75,7 +75,7 @@ class Replacement(NamedTuple):
 
     `centre_flow` is H on each line. `lost` and `island` have an entry for each failing branch: the power that an
     island loses for each W of its flow, and that island. `sent` turns the failing flows into the multiples of their
-    responses (see `OutageFactors`).
+    injections (see `Pickup.injections`).
     """
 
     failing: IntArray
@@ -98,20 +98,21 @@ class Pickup:
     """The outages that take power from an island, as seen on some lines.
 
     `flows` takes columns of injections at buses, and returns the flows on all lines. The reference bus of each island
-    takes what does not balance.
+    takes what does not balance. `bus_of_line` has a bus for each line with which that line keeps or loses its supply.
     """
 
     def __init__(
-        self, flows: Callable[[FloatArray], FloatArray], island_of_bus: IntArray, island_of_line: IntArray
+        self, flows: Callable[[FloatArray], FloatArray], island_of_bus: IntArray, bus_of_line: IntArray
     ) -> None:
         self._flows = flows
         self.island_of_bus = island_of_bus
-        self.island_of_line = island_of_line
+        self.island_of_line = island_of_bus[bus_of_line]
+        self._bus_of_line = bus_of_line
 
     @staticmethod
     def of(network: DcNetwork) -> Pickup:
         """Return the view of a whole network."""
-        return Pickup(network.transfer.flows, network.components, network.components[network.from_bus])
+        return Pickup(network.transfer.flows, network.components, network.from_bus)
 
     def share_flows(self, at_buses: FloatArray, is_responder: BoolArray, room_weight: int) -> ShareFlows:
         """Return the flows of the shares at these buses."""
@@ -119,33 +120,30 @@ class Pickup:
         return ShareFlows(self._flows(at_buses[:, None])[:, 0], of_island, is_responder, room_weight)
 
     def injections(self, outage: LostInfeed) -> tuple[FloatArray, FloatArray]:
-        """Return the centres, and how the injections change for each W on each failing branch that is not opened.
+        """Return the centres, and how the injections change for each W on each failing branch.
 
-        Both have a column for each failing branch. Its centre is that of the island which loses its flow.
+        Both have a column for each failing branch. Its centre is that of the island which loses its flow. The centre
+        replaces the flow of a branch to a part that is cut off, and an opened branch sends its flow from end to end.
         """
-        ends = np.zeros((len(self.island_of_bus), len(outage.failing)))
-        ends[outage.end_bus, np.arange(len(outage.failing))] = 1
+        at_from, at_to = np.arange(len(self.island_of_bus))[:, None] == outage.ends[:, None, :]
+        ends = np.where(outage.sign > 0, at_to, at_from).astype(np.float64)
         island = self.island_of_bus[outage.end_bus]
         is_in_centre = (island[:, None] == island) & (outage.sign != 0)[:, None]
         centres = ends @ (is_in_centre / is_in_centre.sum(axis=0).clip(1))
-        return centres, (centres - ends) * outage.sign * ~outage.is_opened
+        return centres, np.where(outage.is_opened, 1.0 * at_from - at_to, (centres - ends) * outage.sign)
 
-    def replacement(self, outage: LostInfeed, opened: tuple[FloatArray, FloatArray] | None = None) -> Replacement:
-        """Return the first step of an outage. `opened` has the responses and susceptances of its opened branches."""
+    def replacement(self, outage: LostInfeed) -> Replacement:
+        """Return the first step of an outage."""
         failing = outage.failing
         island = self.island_of_bus[outage.end_bus]
         centres, changes = self.injections(outage)
         one_of_each_island = np.unique(island, return_index=True)[1]
         flows = self._flows(np.column_stack([centres[:, one_of_each_island].sum(axis=1), changes]))
-        # A branch to a part that is cut off has a response too: the flows if the centre replaces 1 W of its flow.
         responses = flows[:, 1:]
-        size = np.ones(len(failing))
-        if opened is not None:
-            responses[:, outage.is_opened], size[outage.is_opened] = opened
-        sent = np.linalg.inv(np.diag(size) - responses[failing])
+        sent = np.linalg.inv(np.eye(len(failing)) - responses[failing])
         factors = responses @ sent
         factors[failing] = np.nan
-        factors[outage.cut_off_lines] = np.nan
+        factors[np.isin(self._bus_of_line, outage.cut_off)] = np.nan
         return Replacement(failing, sent, factors, flows[:, 0], outage.lost_per_flow(self.island_of_bus), island)
 
     def factors(self, first: Replacement, shares: ShareFlows) -> FloatArray:

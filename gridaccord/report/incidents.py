@@ -38,7 +38,6 @@ from gridaccord.runs.results.production import (
     store_steps,
     true_costs,
     trusted_market,
-    unsecured_outages,
 )
 from gridaccord.runs.results.served import served_w
 from gridaccord.runs.results.tables import FOLDER, ROOM_OF, WARNINGS, write_tables
@@ -62,7 +61,6 @@ from gridaccord.simulation.incidents.nameplates import note_nameplates, note_nam
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
 from gridaccord_base.text import utc_text
 from topology.budgets import usage_of_dispatch, without_kept_budgets
-from topology.codes import INJECTION_OUTAGE_NOT_SECURED
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW, watts
 
@@ -73,10 +71,7 @@ _KINDS_WITHOUT_ROWS = (
     *("exported_uplift", "island_uplift", "feeder_stores", "group_surplus"),
 )
 """These are only diagnostics, and get no rows in the table `warnings`."""
-_CODE_OF_ROW = {kind.name.lower(): kind.code for kind in Kind} | {
-    "unsecured": INJECTION_OUTAGE_NOT_SECURED,
-    "community": COMMUNITY_REMAINDER,
-}
+_CODE_OF_ROW = {kind.name.lower(): kind.code for kind in Kind} | {"community": COMMUNITY_REMAINDER}
 """The kind `contract` has several causes, and so no code."""
 _Limits = Mapping[int, Sequence[LimitResult]]
 """Limits that bind or are exceeded, by the start of their interval in ms."""
@@ -94,10 +89,6 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     is_calm = not (is_priced or has_feeders or has_nameplates(run)) and not _notices(record, limits, None, {})
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
     notices += [notice for region in record.regions for notice in contract_notices(region)]
-    if starts_s := [ended.interval.start_s for ended in record.hub.ended]:
-        notices += (
-            Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), text) for text in unsecured_outages(run)
-        )
     judge_budgets(run)
     others = [*_beside_incidents(record)] if has_diagnostics(run, Origin.INPUT) else []
     others += _convictions(verification)

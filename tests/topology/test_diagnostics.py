@@ -137,22 +137,6 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
             {"branches": f"{LINES},rating_c_mw\nab,a,b,0,0.1,100,1"},
         ),
         ("monitored-without-base-kv", "ab", {"security": "n-1", "from_kv": 100}, {}),
-        ("named-outage-splits-grid", "ab", {"security": "ab", "has_terminals": False}, {}),
-        (
-            "named-outage-splits-grid",
-            "tower",
-            {"security": "n-1", "has_terminals": False},
-            {
-                "branches": f"{FILES['branches']}\nba,b,a,0,0.1,100",
-                "contingencies": "id,kind,element\ntower,branch,ab\ntower,branch,ba",
-            },
-        ),
-        (
-            "injection-outage-not-secured",
-            "trip",
-            {"security": "n-1", "has_terminals": False},
-            {"contingencies": "id,kind,element\ntrip,unit,gas"},
-        ),
         ("losses-without-resistance", "ab", {"losses": True}, {"branches": f"{LINES}\nab,a,b,0,0.1,100"}),
         ("distribution-losses-too-low", "a b", {"losses": True}, {"buses": "id,base_kv\na,20\nb,20"}),
         (

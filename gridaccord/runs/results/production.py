@@ -33,11 +33,9 @@ from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
-from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from topology.dc import DcNetwork
 from topology.grid import Case, load_name
-from topology.plausibility import unsecured_warnings
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 from topology.varying import Emissions, of_network, varied_grid
@@ -114,18 +112,6 @@ def has_nameplates(run: Path) -> bool:
     """Return True if a branch in the stored case of a run has a nameplate, but no rating."""
     inputs = _inputs(run)
     return bool(inputs and inputs.case.grid.nameplates_mva)
-
-
-def unsecured_outages(run: Path) -> list[Diagnostic]:
-    """Return a warning if the scenario of a run selects outages of units or links."""
-    scenario = _trusted(run)
-    if not (scenario and scenario.security and (inputs := _inputs(run))):
-        return []
-    # Making the market takes time, and plain `n-1` has such outages only if the case names them.
-    if scenario.security == "n-1" and not inputs.case.grid.named_outages:
-        return []
-    market = _market(run, inputs)
-    return unsecured_warnings(market.case.grid) if market else []
 
 
 class RunCase:

@@ -125,7 +125,7 @@ class Responder(_message.Message):
     def __init__(self, flowgate: _Optional[int] = ..., highest_w: _Optional[int] = ...) -> None: ...
 
 class Flowgate(_message.Message):
-    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid", "component")
+    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid", "boundary_bus")
     REGION_FIELD_NUMBER: _ClassVar[int]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     CONTINGENCY_FIELD_NUMBER: _ClassVar[int]
@@ -139,7 +139,7 @@ class Flowgate(_message.Message):
     EMERGENCY_MAX_W_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_SUSCEPTANCE_FINE_FIELD_NUMBER: _ClassVar[int]
     SPLITS_GRID_FIELD_NUMBER: _ClassVar[int]
-    COMPONENT_FIELD_NUMBER: _ClassVar[int]
+    BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     region: int
     branch: str
     contingency: str
@@ -153,8 +153,8 @@ class Flowgate(_message.Message):
     emergency_max_w: int
     outage_susceptance_fine: int
     splits_grid: bool
-    component: int
-    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ..., component: _Optional[int] = ...) -> None: ...
+    boundary_bus: int
+    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ..., boundary_bus: _Optional[int] = ...) -> None: ...
 
 class OutageLimit(_message.Message):
     __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner")

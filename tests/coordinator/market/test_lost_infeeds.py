@@ -19,7 +19,7 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from coordinator.market.pickup import shares_of
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.market.test_never_refused import CheckedHub
-from tests.support.coupling import MW, couple
+from tests.support.coupling import MW, STANDARD_WINDOW, couple
 from tests.support.random_grids import Market
 from topology.ac.feeders import market_network
 from topology.grid import Branch, Bus, ControllableLink, Grid, NamedOutage, Ratings, Resource, terminal_site
@@ -43,12 +43,12 @@ def market_on(grid, prices):
     )
 
 
-def coupled(session, market, shares, number=0):
+def coupled(session, market, shares, number=0, window=STANDARD_WINDOW):
     """Couple an interval with these shares, and check the certificate of the whole grid."""
     ranges_w = {offer.bus: (0, offer.steps[0].width_w) for offer in market.offers}
     by_terminal = {terminal_site(f"unit-{unit}"): share for unit, share in whole_shares(shares).items()}
     session.use_responders(running_responders(by_terminal, ranges_w, {}))
-    found = couple(session, market, number)
+    found = couple(session, market, number, window)
     found = replace(found, problem=replace(found.problem, network=session.network_of(found.outcome)))
     verify(found.problem, found.clearing)
     return found
@@ -92,6 +92,34 @@ def drawn_grid(seed):
     )
 
 
+def radial_grid(seed):
+    """Further regions hang on the mesh: D on a spur of C, E on a tie-line of D, and F on two tie-lines.
+
+    One half of region G hangs on the mesh, and its other half on E.
+    """
+    grid = drawn_grid(seed)
+    random = Random(-seed)
+    area = {"spur": "C", "d1": "D", "d2": "D", "d3": "D", "e1": "E", "f1": "F", "f2": "F", "g1": "G", "g2": "G"}
+    ends = ["b9 spur", "d1 spur", "d1 d2", "d2 d3", "d3 d1", "d2 e1", "f1 b0", "b6 f2", "f1 f2", "b7 g1", "g2 e1"]
+    ratings = (Ratings(mw, None, 1.1 * mw) for mw in iter(lambda: random.randint(60, 200), None))
+    lines = (Branch(pair, *pair.split(), 0, random.uniform(0.05, 0.3), ratings=next(ratings)) for pair in ends)
+    named = (
+        NamedOutage("corridor", ("f1 b0", "b6 f2")),
+        NamedOutage("storm", units=("u12", "ud2", "uf1")),
+        NamedOutage("unit-and-tie", ("f1 b0",), units=("u13",)),
+        NamedOutage("radial-and-link", ("d2 e1",), units=("ue1",), links=("across",)),
+        NamedOutage("busbar", ("d1 d2", "d2 d3")),
+    )
+    return replace(
+        grid,
+        buses=(*grid.buses, *(Bus(bus, random.randint(5, 40), area=area[bus]) for bus in area)),
+        branches=(*grid.branches, *lines),
+        resources=(*grid.resources, *(Resource(f"u{bus}", bus, 0, random.randint(80, 200)) for bus in [*area][1:])),
+        security=("n-1", "units", "links"),
+        named_outages=(*grid.named_outages, *named),
+    )
+
+
 def outages_of(grid):
     lines = [NamedOutage(line.id, (line.id,)) for line in grid.branches if "n-1" in grid.security]
     units = [NamedOutage(unit.id, units=(unit.id,)) for unit in grid.resources]
@@ -128,7 +156,7 @@ def reference_cost(grid, prices, shares, room_price):
             is_touched = (after != feeds)[is_inside].any() or len(island) not in (1, buses - 1)
             if not outage.id:
                 balances.append(lost)
-            elif is_touched and outage.links != ("across",):
+            elif is_touched and outage.id != "across":
                 if not weight.any():
                     continue
                 parts = np.outer(weight / weight.sum(), lost)
@@ -166,7 +194,20 @@ def reference_cost(grid, prices, shares, room_price):
 @pytest.mark.sample(4, keep=[0, 1])
 @pytest.mark.parametrize("seed", range(100))
 def test_a_session_with_new_shares_in_each_interval_equals_one_program(seed):
-    grid = drawn_grid(seed)
+    check_equals_one_program(drawn_grid(seed), seed)
+
+
+@pytest.mark.slow
+@pytest.mark.sample(2, keep=[0])
+@pytest.mark.parametrize("seed", range(40))
+def test_outages_that_cut_off_regions_or_span_them_equal_one_program(seed):
+    """The prices are drawn anew for each interval, so the last ones say nothing about the offers to publish."""
+    check_equals_one_program(
+        radial_grid(seed), seed, replace(STANDARD_WINDOW, half_width_micro_per_mwh=LOST_LOAD * MICRO)
+    )
+
+
+def check_equals_one_program(grid, seed, window=STANDARD_WINDOW):
     random = Random(seed)
     session = None
     for number in range(3):
@@ -174,7 +215,7 @@ def test_a_session_with_new_shares_in_each_interval_equals_one_program(seed):
         shares = {unit.id: random.randint(1, 4) for unit in grid.resources if random.random() < 0.7}
         market = market_on(grid, prices)
         session = session or checked_session(market)
-        found = coupled(session, market, shares, number)
+        found = coupled(session, market, shares, number, window)
         room_price = OVERLOAD * found.outcome.public.room_weight / 2**40
         cost = pytest.approx(reference_cost(grid, prices, shares, room_price), rel=1e-6, abs=1)
         assert found.objective / MICRO == cost
@@ -278,14 +319,33 @@ def test_the_hub_checks_the_factors_of_a_link_between_regions(monkeypatch):
         coupled(checked_session(market), market, {})
 
 
+def test_the_hub_checks_the_factors_of_a_radial_tie_line(monkeypatch):
+    """Gas must replace the import, so both together make its 400 MW, and coal makes the other 100 MW."""
+    honest = RegionAgent.vote
+
+    def false(self, message):
+        vote = pb.Vote.FromString(honest(self, message))
+        for limit in vote.intervals[0].outage_limits:
+            limit.lost_infeed.centre_flow += 1 << 30
+        return vote.SerializeToString()
+
+    grid, prices = city(*CITY[:1], ("coal", "south", 200, 70), *CITY[2:])
+    market = market_on(replace(grid, security=("line",)), prices)
+    found = coupled(checked_session(market), market, SHARES)
+    assert found.objective / MICRO == pytest.approx(300 * 10 + 100 * 60 + 100 * 70)
+    monkeypatch.setattr(RegionAgent, "vote", false)
+    with pytest.raises(ProtocolError, match="its factors do not follow"):
+        coupled(checked_session(market), market, SHARES)
+
+
 def test_the_files_of_regions_keep_terminals_and_the_parts_that_outages_cut_off():
     grid = drawn_grid(1)
     cut = market_on(grid, dict.fromkeys((unit.id for unit in grid.resources), 1)).cut()
     public = decode_interconnection(encode_interconnection(cut.interconnection), "")
-    assert [joint.name for joint in public.link_outages] == ["link-across"] + ["link-sea"] * (
+    assert [joint.name for joint in public.shared_outages] == ["link-across"] + ["link-sea"] * (
         grid.links[1].to_bus == "b3"
     )
-    assert public.link_terminals == cut.interconnection.link_terminals
+    assert public.shared_terminals == cut.interconnection.shared_terminals
     first = decode_region(encode_region(cut.regions[0]), "").network
     assert (first.terminals, first.joint_outages) == (
         cut.regions[0].network.terminals,

@@ -6,7 +6,7 @@ next, and the hub renews its factors in integers. `coordinator.market.pickup` ha
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -71,35 +71,14 @@ def lasting_part(first: Replacement, line: int, island: int) -> tuple[list[int],
     return to_fixed(first.factors[line], FACTOR_BITS).tolist(), message
 
 
-def link_infeeds(public: PublicNetwork, line_of: Mapping[tuple[int, str], int], first_bus: int) -> list[LostInfeed]:
-    """Return the outages of links between regions, once all their terminals have a place in `line_of`.
-
-    Their buses are the boundary buses, counted from `first_bus`.
-    """
-    ties = public.interconnection
-    terminal_of = {terminal.id: terminal for terminal in ties.link_terminals}
-    outages = []
-    for joint in ties.link_outages:
-        terminals = [terminal_of[name] for name in joint.choices[0]]
-        buses = integers(ties.boundary_ids.index(terminal.bus) for terminal in terminals)
-        keys = [*zip(ties.boundary_region[buses].tolist(), joint.choices[0], strict=True)]
-        if all(key in line_of for key in keys):
-            failing = integers(line_of[key] for key in keys)
-            outages.append(LostInfeed.of_terminals(joint.name, terminals, failing, first_bus + buses))
-    return outages
-
-
-def lasting_part_of_link(
-    public: PublicNetwork, gates: Sequence[ActiveFlowgate]
+def lasting_part_of_shared(
+    public: PublicNetwork, outage: LostInfeed, gates: Sequence[ActiveFlowgate]
 ) -> tuple[list[int], pb.LostInfeed] | None:
-    """Return the `lasting_part` for the first flowgate, if the others are the terminals of a link between regions."""
-    line_of = {(gate.owner, gate.branch): place for place, gate in enumerate(gates)}
-    for outage in link_infeeds(public, line_of, 0):
-        if outage.failing.tolist() == [*range(1, len(gates))]:
-            rows = np.array([gate.row for gate in gates])
-            pickup = Pickup(rows.__matmul__, public.impedance.component, integers(gate.island for gate in gates))
-            return lasting_part(pickup.replacement(outage), 0, gates[0].island)
-    return None
+    """Return the `lasting_part` for the first flowgate, or None if it loses its supply. The others fail."""
+    rows = np.array([gate.row for gate in gates])
+    pickup = Pickup(rows.__matmul__, public.impedance.component, integers(gate.boundary_bus for gate in gates))
+    first = pickup.replacement(outage._replace(failing=np.arange(1, len(gates))))
+    return None if np.isnan(first.factors[0, 0]) else lasting_part(first, 0, pickup.island_of_line.item(0))
 
 
 def share_injection_fine(public: PublicNetwork, region: int, commitment: pb.IntervalCommitment) -> IntArray:

@@ -1,7 +1,7 @@
 """A region's view of the outages that take power from an island, while the units of all regions replace that power.
 
 The region knows how the others respond from one vector: their shares at the boundary buses. So it checks its own
-outages exactly, on every line that it sees. Outages of links between regions are public, and everybody checks them.
+outages exactly, on every line that it sees. Shared outages are public, and everybody checks them.
 
 For the private lines of others, a bound serves. Seen from outside, an outage **calls** some power from all shares of
 its island, and takes the same power from a weighted mean of its region's boundary buses. Each region publishes the
@@ -20,27 +20,19 @@ from coordinator.market.outages import OutageFactors
 from coordinator.market.pickup import Pickup, remaining_share
 from topology.arrays import FloatArray, IntArray
 from topology.kron import KronReduction
+from topology.lost_infeed import LostInfeed
 from topology.regions import RegionGrid
 
 
 class OwnInfeeds:
     """The view in one topology. Its buses are the region's own, and then all boundary buses.
 
-    `own_rows` has the flow of each own line by the angles of the region's boundary buses. `factor` has the same flow
-    for an injection at any boundary bus.
+    `factor` has the flow of each own line for an injection at any boundary bus.
     """
 
-    def __init__(
-        self,
-        region: RegionGrid,
-        reduction: KronReduction,
-        public: PublicNetwork,
-        own_rows: FloatArray,
-        factor: FloatArray,
-    ) -> None:
+    def __init__(self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork, factor: FloatArray) -> None:
         network = region.network
         self._reduction = reduction
-        self._own_rows = own_rows
         self._factor = factor
         self._buses = network.bus_count
         self._block = public.interconnection.boundary_of(region.index)
@@ -50,6 +42,10 @@ class OwnInfeeds:
         own_islands = public.component_of(region.index, network.components[region.boundary])[network.components]
         self._island_of_bus = np.append(own_islands, self._island_of_boundary)
         self.island_of_line: IntArray = own_islands[network.from_bus]
+        self._region = region
+        self.bus_of_boundary: IntArray = self._buses + public.part_of_boundary
+        """The bus that stands for each boundary bus in the graph of the grid. A part of another region is one bus."""
+        self.bus_of_boundary[self._block] = region.boundary
         self._at_boundary: dict[int, tuple[FloatArray, FloatArray]] = {}
 
     def pickup(self, others: Sequence[ActiveFlowgate]) -> Pickup:
@@ -62,8 +58,14 @@ class OwnInfeeds:
             at_boundary[self._block] += self._reduction.boundary_injection(own)
             return np.vstack([self._factor @ at_boundary + self._reduction.interior_flows(own), rows @ at_boundary])
 
-        islands = np.append(self.island_of_line, integers(gate.island for gate in others))
-        return Pickup(flows, self._island_of_bus, islands)
+        of_others = self.bus_of_boundary[integers(gate.boundary_bus for gate in others)]
+        return Pickup(flows, self._island_of_bus, np.append(self._region.network.from_bus, of_others))
+
+    def shared(self, outage: LostInfeed, failing: IntArray) -> LostInfeed:
+        """Return a shared outage with the buses of this view, given the places of its lines."""
+        part = np.append(self._region.network.components, self._buses + np.arange(len(self._owner)))
+        cut_off = np.flatnonzero(np.isin(part, part[self.bus_of_boundary[outage.cut_off]]))
+        return outage._replace(failing=failing, ends=self._buses + outage.ends, cut_off=cut_off)
 
     def shares_at_buses(self, own: FloatArray, at_boundary: FloatArray) -> FloatArray:
         """Return the shares at the buses of this view, given the region's own and those in all commitments."""
@@ -106,7 +108,6 @@ class OwnInfeeds:
             assert factors.pickup is not None, "such outages need a pick-up"
             centres, changes = factors.pickup.injections(outage)
             moved = self._reduction.boundary_injection(changes[: self._buses])
-            moved[:, outage.is_opened] = self._own_rows[outage.failing[outage.is_opened]].T
             self._at_boundary[joint] = self._reduction.boundary_injection(centres[: self._buses]), moved
         return self._at_boundary[joint]
 

@@ -19,6 +19,7 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from operator import not_
 from pathlib import Path
 from typing import Any
 
@@ -59,6 +60,7 @@ from gridaccord_base.stamps import Format, FormatError
 from gridaccord_base.text import suggestion
 from topology.errors import GridError
 from topology.grid import Case
+from topology.lost_infeed import SplitRule
 from topology.region_files import decode_region, encode_region
 
 OWN_PART = "founding/own.part"
@@ -114,6 +116,7 @@ class _Private(Strict):
     books: RegionBooks
     salt: Hex
     market: _Market | None
+    split_rule: SplitRule | None = Field(None, exclude_if=not_)
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,7 +297,10 @@ def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
     if own is not None:
         grid = encode_region(own.grid).decode()
         market = _Market(grid=grid, secret=own.secret.hex(), resources=own.resources, contracts=own.contracts)
-    plain = _Private(books=part.private.books, salt=part.private.salt, market=market).model_dump_json().encode()
+    content = _Private(
+        books=part.private.books, salt=part.private.salt, market=market, split_rule=part.private.split_rule
+    )
+    plain = content.model_dump_json().encode()
     key = runtime().random.randbytes(SecretBox.KEY_SIZE)
     keys = {}
     for name in terms.consortium.seats(terms.consortium.regions[region]):
@@ -325,7 +331,7 @@ def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> Priva
         return PrivatePart(found.books, found.salt, None)
     grid = decode_region(own.grid.encode(), f"the private part of region {region}")
     market = OwnMarket(grid, bytes.fromhex(own.secret), own.resources, own.contracts, [])
-    return PrivatePart(found.books, found.salt, market)
+    return PrivatePart(found.books, found.salt, market, found.split_rule)
 
 
 def _rehearse(part: Part, regions: Mapping[str, RegionPart]) -> None:

@@ -13,6 +13,7 @@ import numpy as np
 
 from coordinator.market.coupling.wire import integers, parse
 from coordinator.node.setup.founding.parts import Joint, Link, PublicGrid, TieLine
+from coordinator.node.setup.founding.splits import with_split_ties
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import UNLIMITED_W, FlowSum, JointOutage, Security
@@ -68,10 +69,11 @@ def join_grids(grids: Sequence[PublicGrid]) -> tuple[Interconnection, tuple[byte
         tie_resistance=integers([tie.resistance or 0 for tie in ties]) if grids[0].has_losses else None,
         sums=sums,
         joint_outages=_joined_outages(grids),
-        link_outages=_agreed_link_outages(grids, messages),
-        link_terminals=tuple(dict.fromkeys(terminal for grid in grids for terminal in grid.link_terminals)),
+        shared_outages=_agreed_shared_outages(grids, messages),
+        shared_terminals=tuple(dict.fromkeys(terminal for grid in grids for terminal in grid.shared_terminals)),
     )
-    return whole, tuple(_renumbered(message, grid, whole) for message, grid in zip(messages, grids, strict=True))
+    equivalents = tuple(_renumbered(message, grid, whole) for message, grid in zip(messages, grids, strict=True))
+    return with_split_ties(whole, equivalents, grids), equivalents
 
 
 def _agreed[JointT: Joint](kind: str, described: Mapping[str, Sequence[JointT]]) -> list[JointT]:
@@ -184,21 +186,21 @@ def _joined_outages(grids: Sequence[PublicGrid]) -> tuple[JointOutage, ...]:
     return tuple(JointOutage(name, (tuple(ties),)) for name, ties in failing.items())
 
 
-def _agreed_link_outages(
+def _agreed_shared_outages(
     grids: Sequence[PublicGrid], messages: Sequence[pb.BoundaryEquivalent]
 ) -> tuple[JointOutage, ...]:
-    """Return the outages of links between regions. The region at each end must describe them in the same way."""
+    """Return the shared outages. The region of each failing terminal must describe them in the same way."""
     pairs = zip(grids, messages, strict=True)
     grid_at = {bus: grid for grid, message in pairs for bus in message.boundary_bus}
     for grid in grids:
-        for terminal in grid.link_terminals:
+        for terminal in grid.shared_terminals:
             other = grid_at.get(terminal.bus)
-            outages = {outage for outage in grid.link_outages if terminal.id in outage.choices[0]}
-            if other is None or terminal not in other.link_terminals or not outages <= {*other.link_outages}:
+            outages = {outage for outage in grid.shared_outages if terminal.id in outage.choices[0]}
+            if other is None or terminal not in other.shared_terminals or not outages <= {*other.shared_outages}:
                 problem = f"region {grid.region} secures its outage, but the region of bus {terminal.bus} does not"
                 remedy = "both need the same outage in `security`, and the same ids for its buses"
-                raise ConfigurationError(f"link {terminal.element}: {problem}; {remedy}")
-    return tuple(dict.fromkeys(outage for grid in grids for outage in grid.link_outages))
+                raise ConfigurationError(f"{terminal.kind} {terminal.element}: {problem}; {remedy}")
+    return tuple(dict.fromkeys(outage for grid in grids for outage in grid.shared_outages))
 
 
 def _link_numbers(links: Sequence[Link], whole: Interconnection) -> dict[int, int]:

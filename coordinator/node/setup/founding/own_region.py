@@ -21,6 +21,7 @@ from pydantic import Field
 from coordinator.interval.connections.limits import check_limitable
 from coordinator.node.setup.first_approvers import ApproverChoice
 from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, public_grid
+from coordinator.node.setup.founding.splits import public_rule
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
 from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import (
@@ -49,10 +50,10 @@ from topology.case_files import BY_AREA, regions_file
 from topology.chain_outages import STATE_SHARES, check_stated_shares
 from topology.codes import UNUSED_RECORD
 from topology.composites import BACK
-from topology.dc import DcNetwork
+from topology.dc import DcNetwork, JointOutage
 from topology.grid import Case, Grid
-from topology.plausibility import unsecured_warnings
-from topology.regions import cut_network, regions_by_area, regions_from_file
+from topology.lost_infeed import SplitRule
+from topology.regions import RegionGrid, cut_network, regions_by_area, regions_from_file
 
 _GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")
 
@@ -123,7 +124,8 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
         _check_terminals(case.grid, own)
         network = _network(case.grid, settings, own, region_of_bus)
     check_stated_shares(network, STATE_SHARES)
-    cut = cut_network(network, region_of_bus)
+    is_split_later = bool(others) and network.security is not None
+    cut = cut_network(_without_splits(network, own) if is_split_later else network, region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]
     if settings.connection_limits and grid.network.feeders:
         check_limitable(replace(cut.network, feeders=grid.network.feeders))
@@ -132,11 +134,32 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     check_contracts(own.contracts, resources)
     market = own_market(settings, grid, secret, resources)
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
+    rule = _own_rule(case.grid, grid, own) if is_split_later else None
+    # A region that secures only branches keeps its demand to itself.
+    if rule and (case.grid.terminals or settings.security != "n-1"):
+        public = public.model_copy(update={"split_rule": public_rule(grid, rule, cut.interconnection)})
     problem = "[unit or load is|units or loads are] outside this region, so [it is|they are] left out"
     unused = [UNUSED_RECORD.counted(problem, foreign)] if foreign else []
-    warnings = [*unused, *unsecured_warnings(case.grid), *contract_warnings(own.contracts, resources, grid.network)]
+    warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
-    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)
+    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market, rule), tuple(warnings), trial, case)
+
+
+def _without_splits(network: DcNetwork, own: RegionFile) -> DcNetwork:
+    """Return the network without the outages that seem to cut off a part. Only the joined grid shows which do."""
+
+    def is_bridge(joint: JointOutage) -> bool:
+        return bool(joint.cut_off) and joint.choices[0] == (own.rename_branches.get(joint.name, joint.name),)
+
+    joints = (joint for joint in network.joint_outages if not is_bridge(joint))
+    return replace(network, joint_outages=tuple(replace(joint, cut_off=()) for joint in joints))
+
+
+def _own_rule(grid: Grid, region: RegionGrid, own: RegionFile) -> SplitRule:
+    rule = SplitRule.of(grid)
+    buses = region.buses.tolist()
+    named = tuple(own.rename_branches.get(name, name) for name in rule.named)
+    return SplitRule(tuple(rule.demand_w[bus] for bus in buses), tuple(rule.has_plant[bus] for bus in buses), named)
 
 
 def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:

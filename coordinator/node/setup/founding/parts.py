@@ -20,6 +20,7 @@ from gridaccord_base.settings import Strict
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import FlowSum, JointOutage
 from topology.grid import ELECTRICITY, Terminal
+from topology.lost_infeed import SplitRule
 from topology.regions import Interconnection
 
 Hex = Annotated[str, Field(pattern="^([0-9a-f]{2})*$")]
@@ -72,8 +73,9 @@ class PublicGrid(Strict):
     links: tuple[Link, ...]
     sums: tuple[FlowSum, ...]
     joint_outages: tuple[JointOutage, ...]
-    link_outages: tuple[JointOutage, ...] = Field((), exclude_if=not_)
-    link_terminals: tuple[Terminal, ...] = Field((), exclude_if=not_)
+    shared_outages: tuple[JointOutage, ...] = Field((), exclude_if=not_)
+    shared_terminals: tuple[Terminal, ...] = Field((), exclude_if=not_)
+    split_rule: SplitRule | None = Field(None, exclude_if=not_)
     """A part without these has the bytes of earlier releases, and so the same digest."""
 
 
@@ -85,6 +87,8 @@ class PrivatePart:
     salt: str
     """Proofs show a hash of the genesis document. Without the salt, others could check a guess of its content."""
     market: OwnMarket | None
+    split_rule: SplitRule | None = None
+    """Only a region that has prepared its own part has one (see `splits`)."""
 
 
 def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> PublicGrid:
@@ -101,8 +105,8 @@ def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> Publi
         links=tuple(_link(whole, link) for link in linked.nonzero()[0].tolist()),
         sums=whole.sums,
         joint_outages=whole.joint_outages,
-        link_outages=whole.link_outages,
-        link_terminals=whole.link_terminals,
+        shared_outages=whole.shared_outages,
+        shared_terminals=whole.shared_terminals,
     )
 
 
@@ -116,7 +120,8 @@ def departed_grid(region: str, asset: str, like: PublicGrid) -> PublicGrid:
         topology_root=MerkleTree(()).root,
         loss_bus=[0] if like.has_losses else [],
     )
-    empty = dict.fromkeys(("ties", "links", "sums", "joint_outages", "link_outages", "link_terminals"), ())
+    lists = "ties", "links", "sums", "joint_outages", "shared_outages", "shared_terminals"
+    empty = {"split_rule": None, **dict.fromkeys(lists, ())}
     return like.model_copy(update={"region": region, "equivalent": equivalent.SerializeToString().hex(), **empty})
 
 

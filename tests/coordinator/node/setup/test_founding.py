@@ -67,7 +67,7 @@ def refusal(ran):
     return line
 
 
-def init(folder, grid, warning="", **market):
+def init(folder, grid, **market):
     """Create the same consortium from one file."""
     write_grid(folder / "whole", grid)
     content = terms(grid="whole", **market)
@@ -76,7 +76,6 @@ def init(folder, grid, warning="", **market):
     del content["members"]
     ran = gridaccord("init", write_yaml(folder / "one.yaml", content), "-o", folder / "one")
     assert ran.code == 0, ran.err
-    assert warning in ran.err
     return folder / "one"
 
 
@@ -188,8 +187,33 @@ def test_separate_parts_secure_units_and_links_as_the_joined_grid_does(founding)
         assert {*own.terminals} == {*expected.terminals}
         assert {*own.joint_outages} == {*expected.joint_outages}
     public = documents.market.interconnection
-    assert {outage.name for outage in public.link_outages} == {"link-cable", "link-strait"}
-    assert {*public.link_terminals} == {*interconnection(joined).link_terminals}
+    assert {outage.name for outage in public.shared_outages} == {"link-cable", "link-strait"}
+    assert {*public.shared_terminals} == {*interconnection(joined).shared_terminals}
+
+
+@pytest.mark.parametrize("demand_mw", [1, 900])
+def test_separate_parts_find_the_outages_that_split_the_joined_grid(founding, demand_mw):
+    """Without one tie-line, the regions form a row. The side with more demand stays in operation."""
+    security = ["n-1", "units"]
+    grid = whole_grid()
+    grid["branches"] = [line for line in grid["branches"] if line["id"] != "west-north"]
+    grid["interfaces"] = []
+    grid["buses"][0]["demand_mw"] = demand_mw
+    for unit in grid["units"]:
+        unit["pickup_share"] = 0.25
+    founding = Founding(founding.folder, grid, security="n-1")
+    for region in OWNERS:
+        write_region(founding.folder, region, own_grid(grid, region), security=security)
+    founding.prepare_all()
+    joined = init(founding.folder, grid, security=security)
+    for region, owner in OWNERS.items():
+        documents = Documents(*exchange.read_parts(founding.folder / owner, founding.parts))
+        expected = read_region(joined / owner / f"chains/{region}/grid.json").network
+        assert {*documents.own_markets[region].grid.network.joint_outages} == {*expected.joint_outages}
+    shared = documents.market.interconnection.shared_outages
+    assert {*shared} == {*interconnection(joined).shared_outages}
+    cut_off = {outage.name: outage.cut_off for outage in shared}
+    assert cut_off["north-south"] == ("north-out" if demand_mw == 1 else "south-in",)
 
 
 def test_a_region_whose_units_cannot_fail_still_picks_up_for_others(founding):
@@ -316,11 +340,12 @@ def test_prepare_refuses_the_outage_of_a_unit_that_nobody_replaces(tmp_path):
 
 
 @pytest.mark.slow
-def test_init_says_that_it_does_not_secure_units_of_two_regions_that_fail_together(founding):
+def test_init_secures_units_of_two_regions_that_fail_together(founding):
     grid = founding_with_lost_units(founding.folder, {}).grid
     rows = {"contingencies": [{"id": "block", "kind": "unit", "element": unit["id"]} for unit in grid["units"][:2]]}
-    warning = "warning: 1 unit or link outage is not secured by this market (block)"
-    init(founding.folder, grid | rows, warning, security="n-1")
+    public = interconnection(init(founding.folder, grid | rows, security="n-1"))
+    assert [outage.name for outage in public.shared_outages] == ["block"]
+    assert {terminal.bus for terminal in public.shared_terminals} == {"bus-of-north", "bus-of-south"}
 
 
 def test_an_inner_line_cannot_have_the_id_of_a_foreign_tie_line(founding):

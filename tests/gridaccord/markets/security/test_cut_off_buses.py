@@ -39,7 +39,7 @@ def about_run(folder, **more):
 
 def test_a_run_and_a_study_secure_the_outage_that_cuts_off_the_demand_of_a_series(tmp_path):
     write_grid(tmp_path, "spur")
-    assert {CODE, "named-outage-splits-grid"}.isdisjoint(codes_of(about_run(tmp_path)))
+    assert {CODE, "outage-splits-grid", "outage-cuts-off-demand"}.isdisjoint(codes_of(about_run(tmp_path)))
     assert CODE not in codes_of(
         gridaccord("clear", tmp_path / "grid", "--security", "tower", "--json").json["diagnostics"]
     )
@@ -58,7 +58,7 @@ def test_households_count_as_demand_too(tmp_path, bus):
 @pytest.mark.parametrize(("loaded", "stated_mw"), [("town", 0), ("spur", 20)])
 def test_an_empty_bus_and_a_stated_demand_have_no_such_warning(tmp_path, loaded, stated_mw):
     write_grid(tmp_path, loaded, stated_mw)
-    assert {CODE, "named-outage-splits-grid"}.isdisjoint(codes_of(about_run(tmp_path)))
+    assert {CODE, "outage-splits-grid", "outage-cuts-off-demand"}.isdisjoint(codes_of(about_run(tmp_path)))
 
 
 @pytest.mark.parametrize(

@@ -76,6 +76,51 @@ def test_the_lines_stay_free_for_the_loss_of_a_link_between_regions(tmp_path):
     assert not result.security.violations.secured.any()
 
 
+EXPORT = {
+    "buses": "id,area,demand_mw\ndam,hills,20\nnorth,hills,0\nport,coast,0\nsouth,coast,500",
+    "branches": LINES + "valley,dam,north,0,0.1,900,900\ntie,north,port,0,0.1,900,900\ncable,port,south,0,0.1,900,900",
+    "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,dam,0,900,3\noil,south,0,500,0\ngas,south,0,400,1",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\noil,0,80\ngas,0,60",
+}
+"""Each line cuts off the dam, and its share with it. Gas can replace only 400 MW, so oil serves the other 100 MW."""
+EXPORT_MW = {"hydro": 420, "oil": 100, "gas": 0}
+
+
+@pytest.mark.heavy(keep=["tie-{}", "cable-{}"])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+@pytest.mark.parametrize("line", ["tie", "valley", "cable"])
+def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace(tmp_path, line, stages):
+    result = run(tmp_path, EXPORT, security=[line], **stages)
+    assert result.dispatch.iloc[0][[*EXPORT_MW]].to_dict() == pytest.approx(EXPORT_MW, abs=1e-3)
+    assert result.prices.iloc[0][["dam", "south"]].tolist() == pytest.approx([10, 80], abs=1e-3)
+    assert not result.security.violations.secured.any()
+    assert not result.warnings
+
+
+def test_units_in_two_regions_fail_together(tmp_path):
+    """Gas can replace 200 MW of coal and wind together. Wind makes 120 MW, coal 80, and oil the other 100."""
+    case = RING | {
+        "units": RING["units"] + "\nwind,c,0,120,0",
+        "cost_polynomials": RING["cost_polynomials"] + "\nwind,0,1",
+        "contingencies": "id,kind,element\nstorm,unit,coal\nstorm,unit,wind",
+    }
+    result = run(tmp_path, case, security=["storm"])
+    assert result.dispatch.iloc[0][["wind", "coal", "gas", "oil"]].tolist() == pytest.approx(
+        [120, 80, 0, 100], abs=1e-3
+    )
+    assert result.security.verdict == "secure"
+    assert not result.warnings
+
+
+def test_an_outage_of_a_private_line_and_a_foreign_unit_is_refused(tmp_path):
+    case = EXPORT | {"contingencies": "id,kind,element\nflood,branch,valley\nflood,unit,oil"}
+    with pytest.raises(
+        ga.GridAccordError, match=r"outage flood: it has a branch inside a region.* choose other regions"
+    ):
+        run(tmp_path, case, security=["flood"])
+    assert not (tmp_path / "run").exists()
+
+
 @pytest.mark.heavy(keep=["silent"])
 @pytest.mark.parametrize("kind", ["silent", "islanded", "line_outage"])
 def test_the_others_stay_secure_while_a_region_has_a_fault(tmp_path, kind):
