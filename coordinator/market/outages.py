@@ -68,6 +68,8 @@ class OutageLimits(Limits):
 
     Both sides of each row are multiplied by its `weight`, which is 1 by default. A responder's room has a smaller one,
     so that missing room costs less than an overload. `shadow_price` and `violation_w` belong to the multiplied row.
+
+    `kept_w` is a constant in the flow after the outage: its last known part from inside an excluded region.
     """
 
     line: IntArray
@@ -78,6 +80,7 @@ class OutageLimits(Limits):
     more: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
     more_factor: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
     weight: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    kept_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     _OVERLOADED = "carries more than its emergency rating"
 
     def __post_init__(self) -> None:
@@ -85,6 +88,8 @@ class OutageLimits(Limits):
             object.__setattr__(self, name, np.zeros((len(self.line), 0), dtype=np.int64))
         if not self.weight.size:
             object.__setattr__(self, "weight", np.full(len(self.line), _WHOLE, dtype=np.int64))
+        if not self.kept_w.size:
+            object.__setattr__(self, "kept_w", np.zeros(len(self.line), dtype=np.int64))
 
     @staticmethod
     def of_rows(rows: Sequence[tuple[int, Sequence[int], Sequence[int]]]) -> OutageLimits:
@@ -171,6 +176,9 @@ class OutageLimits(Limits):
         """Return the limits of the rows, given the emergency limits of all lines. A row without weight has none."""
         low_w = security.flow_min_w[self.line]
         high_w = security.flow_max_w[self.line]
+        if self.kept_w.any():
+            low_w = low_w - self.kept_w * (low_w > -UNLIMITED_W)
+            high_w = high_w - self.kept_w * (high_w < UNLIMITED_W)
         if not self.is_room.any():
             return low_w, high_w
         has_weight = self.weight > 0
@@ -219,7 +227,7 @@ class OutageLimits(Limits):
         if width > self.more.shape[1]:
             filler = np.zeros((len(self), width - self.more.shape[1]), dtype=np.int64)
             more = np.hstack([self.more, filler - 1]), np.hstack([self.more_factor, filler])
-        return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more, self.weight
+        return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more, self.weight, self.kept_w
 
     def combined(self, values: IntArray) -> IntArray:
         """Return `values[line] + factor * values[outage]`, rounded. `values` has an entry or a row for each line."""

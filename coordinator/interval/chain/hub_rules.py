@@ -24,6 +24,7 @@ class _Mark(NamedTuple):
 
 _CURVED_LOSSES = _Mark(Rule.CURVED_LOSSES, b"curved_losses", {"has_curved_losses": False})
 _KEPT_EXCHANGE = _Mark(Rule.KEPT_EXCHANGE, b"kept_exchange", {})
+_PICKUP = _Mark(Rule.PICKUP, b"pickup", {"has_pickup": False})
 _MARKS = (
     _Mark(Rule.EXACT_CLEARING, b"exact", {"is_exact": False}),
     _Mark(Rule.FEEDER_CONTROLS, b"apart", {}),
@@ -39,7 +40,7 @@ _MARKS = (
     _KEPT_EXCHANGE,
     _Mark(Rule.LINK_DIRECTIONS, b"link_directions", {"directs_links": False}),
     _Mark(Rule.PRICING_RUN, b"pricing_run", {"most_miss_w": 0}),
-    _Mark(Rule.PICKUP, b"pickup", {"has_pickup": False}),
+    _PICKUP,
 )
 
 
@@ -66,6 +67,10 @@ class HubRules:
     @property
     def keeps_exchange(self) -> bool:
         return self.records.get(_KEPT_EXCHANGE.key) is not None
+
+    @property
+    def has_pickup(self) -> bool:
+        return self.records.get(_PICKUP.key) is not None
 
     def applied_to(self, rules: MarketRules) -> MarketRules:
         """Return these rules without those that the interval lacks."""

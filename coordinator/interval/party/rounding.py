@@ -128,7 +128,9 @@ def _injection(message: bytes) -> Split:
     interval = only(parsed.intervals, HUB)
     injection = [*interval.injection_fine]
     interval.ClearField("injection_fine")
-    return encoded(parsed), [(UNITS, injection)]
+    outage_flows = [*interval.outage_flow_w]
+    interval.ClearField("outage_flow_w")
+    return encoded(parsed), [(UNITS, injection), (UNITS, outage_flows)]
 
 
 def _vote(message: bytes) -> Split:

@@ -6,7 +6,7 @@ consortium's fallback rule: zero, or the boundary injection to which the region 
 
 The region's lines and tie-lines stay in the network model and carry the flows that other regions cause. No certificate
 covers the inside of the region, but its tie-lines are metered. At zero exchange the model ignores the region's phase
-shifters, because only the region knows their effect.
+shifters, because only the region knows their effect. `rows/kept_outages` says what the others keep of its outages.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ machines: the flow caused by phase shifters in tie-lines. The module `adoption` 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from typing import Any
@@ -43,6 +43,7 @@ from coordinator.market.coupling.public import (
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
+from coordinator.market.coupling.rows.kept_outages import check_outages
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
@@ -103,6 +104,7 @@ class Hub:
         commitments: Sequence[bytes],
         beacon: bytes = b"",
         silent: Collection[int] = (),
+        kept_w: Mapping[str, int] | None = None,
     ) -> None:
         """Start an interval at gate closure: store the hash of each region's offers before any offer is published.
 
@@ -110,7 +112,7 @@ class Hub:
 
         The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
         A silent region does not publish how its controllable links affect flowgates. These links therefore carry no
-        power in this interval.
+        power in this interval. `kept_w` has the last known outages of silent regions (see `kept_outages`).
         """
         self._interval = interval
         regions = self._public.interconnection.region_count
@@ -124,6 +126,8 @@ class Hub:
         self._easings = 0
         self._must_publish: set[int] = set()
         self._silent = frozenset(silent)
+        if self._rules.has_pickup:
+            self._rows = replace(self._rows, excluded=self._silent, kept_w=kept_w or {})
         self._directions = Directions.of(self._rules, self._public.interconnection.link_ids)
         self._boundary = None
         self._outcome = None
@@ -268,10 +272,8 @@ class Hub:
     def _checked_injections(self, injections: Sequence[bytes]) -> FloatArray:
         """Return the boundary injections of all regions in W, after checking them against the announced result."""
         interconnection = self._public.interconnection
-        parts = [
-            integers(message.injection_fine, region)
-            for region, message in enumerate(self._parsed(pb.BoundaryInjection, injections))
-        ]
+        messages = self._parsed(pb.BoundaryInjection, injections)
+        parts = [integers(message.injection_fine, region) for region, message in enumerate(messages)]
         sizes = np.diff(interconnection.offsets)
         for region, part in enumerate(parts):
             expect(len(part) == sizes[region], region, f"{len(part)} boundary injections for {sizes[region]} buses")
@@ -280,7 +282,7 @@ class Hub:
         inner_w = []
         for region, part in enumerate(parts):
             self._check_sums(region, part)
-            inner_w.append(self._check_loadings(region, from_fine(part)))
+            inner_w.append(self._check_loadings(region, from_fine(part), messages[region]))
         self._inner_w = inner_w
         return from_fine(np.concatenate(parts))
 
@@ -303,34 +305,43 @@ class Hub:
             reason = f"its boundary injection differs from its scheduled net export by {miss >> FINE_BITS} W"
             expect(miss <= self._rules.tolerance_w << FINE_BITS, region, reason)
 
-    def _check_loadings(self, region: int, injection_w: FloatArray) -> FloatArray:
+    def _check_loadings(self, region: int, injection_w: FloatArray, message: pb.IntervalInjection) -> FloatArray:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
         The hub can also compute this flow from the region's submission and its accepted offer steps. Both values must
         match. For the public sums of flows, return their difference: the part that does not pass the region's boundary.
+        On the region's own lines, that difference must explain the outages in its message.
         """
         gates = self._rows.gates
+        if message.outage_limit or message.outage_flow_w:
+            on_all_w = self._inner_flows_w(region, injection_w, [*range(len(gates))])
+            check_outages(message, self._rows, region, on_all_w, self._rules.tolerance_w)
         foreign = [i for i, gate in enumerate(gates) if gate.owner != region]
         if not foreign:
             return np.zeros(0)
-        block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
-        rows = np.array([gates[i].row[block] for i in foreign])
-        factors = self._problem.exact.site_factors
-        accepted_w = np.zeros(len(factors.site))
-        accepted_w[columns] = self._announced.accepted_w[columns]
-        expected = from_fine(self._published[region].loading_fine[foreign]) + (factors @ accepted_w)[foreign]
-        for end in self._public.link_ends:
-            carried = int(self._announced.link_w[end.link])
-            if end.region == region and carried:
-                factor = self._cache[region].at(region, len(self.gates), end.bus)[foreign]
-                expected = expected + end.sign * float(carried) * from_fixed(factor, FACTOR_BITS)
-        inner_w, is_shared = expected - rows @ injection_w, np.array([gates[i].owner == SHARED for i in foreign])
+        inner_w = self._inner_flows_w(region, injection_w, foreign)
+        is_shared = np.array([gates[i].owner == SHARED for i in foreign])
         miss = np.abs(inner_w) * ~is_shared
         worst = int(miss.argmax())
         name = self.gates[foreign[worst]].name
         reason = f"its boundary injection and its submission disagree by {miss[worst]:.0f} W about the flow on {name}"
         expect(bool(miss[worst] <= self._rules.tolerance_w), region, reason)
         return np.asarray(inner_w[is_shared])
+
+    def _inner_flows_w(self, region: int, injection_w: FloatArray, gates: list[int]) -> FloatArray:
+        """Return the flows that a region causes on these flowgates, less those of its boundary injection."""
+        block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
+        rows = np.array([self._rows.gates[i].row[block] for i in gates])
+        factors = self._problem.exact.site_factors
+        accepted_w = np.zeros(len(factors.site))
+        accepted_w[columns] = self._announced.accepted_w[columns]
+        expected = from_fine(self._published[region].loading_fine[gates]) + (factors @ accepted_w)[gates]
+        for end in self._public.link_ends:
+            carried = int(self._announced.link_w[end.link])
+            if end.region == region and carried:
+                factor = self._cache[region].at(region, len(self.gates), end.bus)[gates]
+                expected = expected + end.sign * float(carried) * from_fixed(factor, FACTOR_BITS)
+        return np.asarray(expected - rows @ injection_w)
 
     def tally(self, votes: Sequence[bytes]) -> Decision:
         """Count the regions' votes, decide whether another round is needed, and activate new flowgates.

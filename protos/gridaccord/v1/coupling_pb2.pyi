@@ -369,12 +369,16 @@ class BoundaryInjection(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalInjection, _Mapping]]] = ...) -> None: ...
 
 class IntervalInjection(_message.Message):
-    __slots__ = ("interval", "injection_fine")
+    __slots__ = ("interval", "injection_fine", "outage_limit", "outage_flow_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     INJECTION_FINE_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     injection_fine: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+    outage_limit: _containers.RepeatedScalarFieldContainer[str]
+    outage_flow_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ..., outage_limit: _Optional[_Iterable[str]] = ..., outage_flow_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BoundaryState(_message.Message):
     __slots__ = ("scope", "intervals")

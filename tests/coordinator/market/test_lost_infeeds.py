@@ -338,6 +338,27 @@ def test_the_hub_checks_the_factors_of_a_radial_tie_line(monkeypatch):
         coupled(checked_session(market), market, SHARES)
 
 
+def test_the_hub_refuses_false_flows_after_the_outages_of_a_region(monkeypatch):
+    """The line would get three quarters of coal's 200 MW."""
+    honest = RegionAgent.inject
+    stated_w = {}
+
+    def false(self, message):
+        injection = pb.BoundaryInjection.FromString(honest(self, message))
+        (own,) = injection.intervals
+        stated_w.update(zip(own.outage_limit, own.outage_flow_w, strict=True))
+        own.outage_flow_w[:] = [flow_w + MW for flow_w in own.outage_flow_w]
+        return injection.SerializeToString()
+
+    market = city_with_failing_coal()
+    session = checked_session(market)
+    coupled(session, market, SHARES)
+    monkeypatch.setattr(RegionAgent, "inject", false)
+    with pytest.raises(ProtocolError, match="the flows after its outages do not follow"):
+        coupled(session, market, SHARES, 1)
+    assert [*stated_w.values()] == [pytest.approx(150 * MW, abs=2)]
+
+
 def test_the_files_of_regions_keep_terminals_and_the_parts_that_outages_cut_off():
     grid = drawn_grid(1)
     cut = market_on(grid, dict.fromkeys((unit.id for unit in grid.resources), 1)).cut()

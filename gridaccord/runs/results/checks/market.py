@@ -41,7 +41,7 @@ from coordinator.market.offers import (
     sheddable_w,
     tabulate,
 )
-from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
+from coordinator.market.outages import NO_OUTAGE_LIMITS, ROOM, OutageLimits
 from coordinator.market.sites import values_at_sites
 from coordinator.market.voltages import Voltages
 from gridaccord.runs.results.checks.lines import LineChecks, unkept_w
@@ -376,7 +376,9 @@ class MarketChecks:
                     one.shadow_price,
                     max(one.beyond_w, 0) / W_PER_MW,
                 )
-                self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
+                # The row of a responder is multiplied by its weight, so its numbers are no MW.
+                if one.limit.kind != ROOM:
+                    self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
 
     def _owner(self, branch: int) -> str:
         study = self._record.study
@@ -564,6 +566,14 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         )
         joints = tuple(one for one in network.joint_outages if not foreign[one.places(network.branch_ids)].any())
         seen = replace(seen, security=Security(security.can_fail & ~foreign, low_w, high_w), joint_outages=joints)
+    outages = outcome.outages[~foreign[outcome.outages.line]]
+    sum_price = outcome.sum_price.get(None)
+    # The grid of these checks lacks the outages of an excluded region, so their limits count as plain sums of flows.
+    after_foreign = np.append(foreign, False)[np.c_[outages.outage, outages.more]].any(axis=1)
+    kept = outages[after_foreign & ((outages.kept_w | outages.shadow_price) != 0)]
+    if len(kept) and sum_price is not None:
+        seen = replace(seen, sums=(*seen.sums, *_as_sums(kept, network)))
+        sum_price = np.append(sum_price, [*map(per_mwh, kept.shadow_price.tolist())])
     agreement, opened = ended.agreement, grid.branches_of(ended.ties_out)
     link_w, held = np.zeros(len(network.link_ids), dtype=np.int64), np.zeros(network.bus_count, dtype=np.int64)
     if agreement is not None:
@@ -584,10 +594,20 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         injection_w=injection if outcome.losses is None else injection - outcome.losses.bus_w,
         exchange_w=held,
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
-        outages=outcome.outages[~foreign[outcome.outages.line]].on_lines(closed),
+        outages=outages[~after_foreign].on_lines(closed),
         losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
-        sum_price=outcome.sum_price.get(None),
+        sum_price=sum_price,
     )
+
+
+def _as_sums(limits: OutageLimits, network: DcNetwork) -> Iterator[FlowSum]:
+    rows, lines, weights = limits.terms
+    low_w, high_w = limits.bounds_w(network)
+    for row in range(len(limits)):
+        counts = (rows == row) & (weights != 0)
+        branches = tuple(network.branch_ids[line] for line in lines[counts].tolist())
+        terms = branches, tuple(weights[counts].tolist())
+        yield FlowSum(*limits.name(row, network), *terms, low_w.item(row), high_w.item(row))
 
 
 def _injected(

@@ -132,6 +132,50 @@ def test_the_others_stay_secure_while_a_region_has_a_fault(tmp_path, kind):
     assert len(result.tables["pickup_shares"]) == 6
 
 
+ROW = {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nmiddle,plain,0\nsouth,coast,200",
+    "branches": LINES + "line,north,middle,0,0.1,300,360\ncable,middle,south,0,0.1,900,900",
+    "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,900,3\ngas,middle,0,400,1\ncoal,south,0,200,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\ncoal,0,20",
+    "series": "time,demand:middle\n"
+    + "".join(f"2030-01-01T0{at}:00:00+00:00,{mw}\n" for at, mw in enumerate((300, 280, 320))),
+}
+"""As in the city, hydro + 0.75 coal <= 360, so hydro makes 210 MW. But coal has a region of its own."""
+
+
+def without_the_coast(folder, tables, **keys):
+    fault = {"kind": "silent", "region": "coast", "interval": 1, "intervals": 2}
+    return run(folder, tables, security=["unit-coal"], faults=[fault], **keys)
+
+
+def test_a_line_stays_free_for_the_loss_of_a_unit_in_an_excluded_region(tmp_path):
+    result = without_the_coast(tmp_path, ROW)
+    assert result.dispatch["coal"].tolist() == pytest.approx([200] * 3, abs=1e-3)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([210] * 3, abs=1e-3)
+    assert result.dispatch["gas"].tolist() == pytest.approx([90, 70, 110], abs=1e-3)
+    assert result.prices.iloc[2][["north", "middle"]].tolist() == pytest.approx([10, 60], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_a_responder_keeps_room_for_the_loss_of_a_unit_in_an_excluded_region(tmp_path):
+    """Hydro keeps 150 of its 300 MW for the loss of coal."""
+    case = ROW | {
+        "units": ROW["units"].replace("900,3", "300,3"),
+        "branches": ROW["branches"].replace("300,360", "900,900"),
+    }
+    result = without_the_coast(tmp_path, case)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([150] * 3, abs=1e-3)
+
+
+def test_the_limit_on_a_kept_exchange_sets_no_penalty_price(tmp_path):
+    """The coast's own gas took a quarter of the loss. Without that share, the line could not keep its limit."""
+    result = without_the_coast(
+        tmp_path, CITY | {"buses": CITY["buses"] + "\nisle,sea,0"} | hours(3, ("demand:south", 500))
+    )
+    assert result.dispatch["hydro"].tolist() == pytest.approx([210] * 3, abs=1e-3)
+    assert result.prices.to_numpy().max() <= 60.001
+
+
 def test_chains_without_shares_or_a_plan_are_refused(tmp_path):
     case = written(
         tmp_path / "case",
