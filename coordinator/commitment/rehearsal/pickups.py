@@ -43,9 +43,9 @@ def _lost_sites(rehearsed: Rehearsed) -> Iterator[tuple[str, int, FloatArray]]:
     """Yield the public name of each outage, an island, and what that loses for each W at each site."""
     network = rehearsed.grid.network
     terminals = {terminal.id for terminal in network.terminals}
-    of_links = rehearsed.public.interconnection.link_outages
+    shared = rehearsed.public.interconnection.shared_outages
     island_of_bus = rehearsed.island_of_bus
-    for joint in (*network.joint_outages, *of_links):
+    for joint in (*network.joint_outages, *shared):
         is_lost = np.isin(network.bus_ids, [*terminals.intersection(joint.choices[0])])
         if joint.cut_off:
             is_cut_off = cut_off_buses(network, joint)
@@ -53,7 +53,7 @@ def _lost_sites(rehearsed: Rehearsed) -> Iterator[tuple[str, int, FloatArray]]:
             # After switching, another line may keep the part supplied.
             if (is_cut_off[network.from_bus[failing]] != is_cut_off[network.to_bus[failing]]).any():
                 is_lost |= is_cut_off
-        name = joint.name if joint in of_links or rehearsed.grid.joined else ""
+        name = joint.name if joint in shared or rehearsed.grid.joined else ""
         for island in np.unique(island_of_bus[is_lost]).tolist():
             yield name, island, values_at_sites(network, (is_lost & (island_of_bus == island)).astype(np.float64))
 
