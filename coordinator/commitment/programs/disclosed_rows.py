@@ -3,8 +3,8 @@
 A limit joins the program only in the intervals in which a solution comes close to it, or, in a large day, exceeds it.
 The tangents of losses are limits too: a zone withdraws at least what each of them says.
 
-A rehearsal's limits on room hold only for the units that run in it. A search and a look-ahead therefore have the
-rows of `disclosed_room` instead.
+A rehearsal's limits after a loss of power hold only for the units that run in it. A search and a look-ahead therefore
+have the rows of `disclosed_pickup` instead.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure
 from coordinator.commitment.model import MILLION
-from coordinator.commitment.programs.disclosed_room import room_rows
+from coordinator.commitment.programs.disclosed_pickup import LimitRows, stated_rows
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.lost_power import SPARE_ROOM
 from coordinator.commitment.programs.soft_rows import MISSED_BALANCE, MISSED_LIMIT, Balance, SoftRows
@@ -24,10 +24,7 @@ from coordinator.commitment.programs.unit_rows import UnitColumns
 from coordinator.market.flowgate_program import LOSS_ROW
 from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.grid import TERMINAL
 
-AFTER_OUTAGE = "/outage/"
-"""In the name of a limit after an outage, this follows the limited line."""
 _CLOSE = 0.1
 """A limit is close if less than this share of its range is left."""
 _ALIKE = 0.9
@@ -62,7 +59,7 @@ class DisclosedRows:
         self._rounding_mw = rounding_mw
         self._factors = [_factors(disclosures, network) for network in range(len(disclosures[0].networks))]
         self._limits: list[_Limits] = []
-        self._rooms: list[Callable[[FloatArray], bool]] = []
+        self._pickups: list[Callable[[FloatArray], bool]] = []
         self.balances: list[list[Balance]] = []
 
     def begin(self) -> None:
@@ -86,10 +83,7 @@ class DisclosedRows:
         zones = grouped((name, place) for place, name in names if name.startswith(LOSS_ROW))
         of_losses = [place for places in zones.values() for place in places]
         margin[of_losses] = 0
-        # The only limit on a terminal is the room of its unit.
-        is_room = np.array(
-            [row.name.partition(AFTER_OUTAGE)[0].endswith(TERMINAL) for row in network.rows[limits]], bool
-        )
+        is_room = np.array([row.is_room for row in network.rows[limits]], dtype=np.bool_)
         margin[is_room] = 0
         sides_mw = low[limits] + margin, high[limits] - margin
         known = _Limits(columns, factors[limits], *sides_mw, added, is_room, [*zones.values()])
@@ -100,14 +94,17 @@ class DisclosedRows:
     def add_pickup(
         self, number: int, units: Sequence[Sequence[UnitColumns]], feed_terms: Sequence[Terms], *, is_search: bool
     ) -> None:
-        """Let the room of an interval follow the commitment, in place of its rehearsed limits."""
+        """Let the pick-up of an interval follow the commitment, in place of its rehearsed limits."""
         regions = self._disclosures
         if any(region.pickups for region in regions) and not any(region.is_before_v10 for region in regions):
             limits = self._limits[number]
-            limits.low[limits.is_room] = -np.inf
-            limits.high[limits.is_room] = np.inf
             spare = SPARE_ROOM if is_search and has_tangents(regions[0]) else 0.0
-            self._rooms.append(room_rows(regions, self._soft, number, units, limits.feeds, feed_terms, spare))
+            rehearsed = LimitRows(limits.feeds, limits.factors, limits.low, limits.high)
+            add_missing, of_lines = stated_rows(regions, self._soft, number, units, rehearsed, feed_terms, spare)
+            self._pickups.append(add_missing)
+            replaced = np.append(np.flatnonzero(limits.is_room), of_lines)
+            limits.low[replaced] = -np.inf
+            limits.high[replaced] = np.inf
 
     def _add(self, number: int, row: int, low_mw: float) -> None:
         limits = self._limits[number]
@@ -134,8 +131,8 @@ class DisclosedRows:
                 self._add(number, zone[0], one.high[zone[0]])
                 one.tangents.remove(zone)
                 is_exceeded = True
-        for add_room in self._rooms:
-            is_exceeded |= add_room(values)
+        for add_missing in self._pickups:
+            is_exceeded |= add_missing(values)
         return bool(is_exceeded)
 
     def _worst(self, limits: _Limits, excess_mw: FloatArray) -> list[int]:

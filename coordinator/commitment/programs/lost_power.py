@@ -5,6 +5,7 @@ The formulas are those of `coordinator.market.pickup`. Power is in MW.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from dataclasses import dataclass, replace
 from itertools import compress
 
@@ -22,12 +23,12 @@ SPARE_ROOM = 0.02
 
 
 @dataclass(eq=False)
-class LostTotals:
-    """All that room depends on. A **loss** is an outage in one of the islands from which it takes power.
+class LostTotals(ABC):
+    """The losses of an interval. A **loss** is an outage in one of the islands from which it takes power.
 
     Each unit that may respond has its `stated_shares`, and its power is the flow on its `line`. Each loss is the sum of
     the flows on its `failing` lines, with the weights `lost`. `remains` is by loss and responder: True if the outage
-    leaves that unit in the island.
+    leaves that unit in the island. `low_mw` and `high_mw` are the emergency ratings of the limited lines.
     """
 
     stated_shares: FloatArray
@@ -35,6 +36,8 @@ class LostTotals:
     failing: IntArray
     lost: FloatArray
     remains: BoolArray
+    low_mw: FloatArray
+    high_mw: FloatArray
 
     def lost_mw(self, flow_mw: FloatArray) -> FloatArray:
         """Return the size of each loss. It is negative if the island loses a withdrawal."""
@@ -51,15 +54,23 @@ class LostTotals:
         return [*compress(zip(self.failing[loss].tolist(), self.lost[loss].tolist(), strict=True), self.lost[loss])]
 
     def overload_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
-        """Return by how much each line exceeds its emergency rating, by loss and line. Totals know no lines."""
-        return np.zeros((len(levels), 0))
+        """Return by how much each line exceeds its emergency rating, by loss and line."""
+        after_mw = self._after_mw(flow_mw, levels, shares)
+        return np.asarray(np.fmax(np.maximum(after_mw - self.high_mw, self.low_mw - after_mw), 0))
+
+    @abstractmethod
+    def _after_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
+        """Return the flows after the pick-up, by loss and line. They are NaN where no limit holds."""
+
+    @abstractmethod
+    def weights_of_line(self, loss: int, line: int) -> tuple[list[tuple[int, float]], FloatArray]:
+        """Return the flow on a line after a loss: as weights of some flows, and for each MW that a responder adds."""
 
 
 class LostPower(LostTotals):
     """The losses of a known grid. `network` has all other outages.
 
-    `terminals` are those of the units that may respond, each with its `bus`. `low_mw` and `high_mw` are the emergency
-    ratings.
+    `terminals` are those of the units that may respond, each with its `bus`.
     """
 
     def __init__(self, network: DcNetwork) -> None:
@@ -111,14 +122,13 @@ class LostPower(LostTotals):
         if network.resistance is not None:
             self.lost *= 1 + SPARE_ROOM
 
-    def overload_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
+    def _after_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
         in_island = (self.island[:, None] == self.island_of_responder) @ shares
         sent_mw = flow_mw + levels[:, None] * (self._sent_flow @ shares - in_island[:, None] * self._centre_flow)
-        after_mw = sent_mw + np.einsum("klm,km->kl", self._factors, np.take_along_axis(sent_mw, self.failing, 1))
-        return np.asarray(np.fmax(np.maximum(after_mw - self.high_mw, self.low_mw - after_mw), 0))
+        moved_mw = np.einsum("klm,km->kl", self._factors, np.take_along_axis(sent_mw, self.failing, 1))
+        return np.asarray(sent_mw + moved_mw)
 
     def weights_of_line(self, loss: int, line: int) -> tuple[list[tuple[int, float]], FloatArray]:
-        """Return the flow on a line after a loss: as weights of some flows, and for each MW that a responder adds."""
         failing = self.failing[loss]
         factors = self._factors[loss, line]
         of_flows = [(line, 1.0), *compress(zip(failing.tolist(), factors.tolist(), strict=True), factors)]

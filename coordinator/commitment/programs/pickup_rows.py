@@ -20,7 +20,7 @@ import numpy as np
 
 from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.programs.formulation import Terms, times
-from coordinator.commitment.programs.lost_power import LostPower, LostTotals
+from coordinator.commitment.programs.lost_power import LostTotals
 from coordinator.commitment.programs.soft_rows import MISSED_LIMIT, SoftRows
 from coordinator.commitment.programs.unit_rows import UnitColumns
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -130,7 +130,6 @@ class PickupRows(ABC):
 
     def _add_line(self, loss: int, line: int, picked_up: dict[int, Terms]) -> None:
         """Limit a line after a loss, given what each responder picks up."""
-        assert isinstance(self._lost, LostPower), "only a known grid has overloads"
         of_flows, factors = self._lost.weights_of_line(loss, line)
         terms = self._sum(of_flows)
         for unit, own in picked_up.items():

@@ -3,20 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.disclosure import FACTOR_ONE, Loss, Pickup, RegionDay, site_aliases
+from coordinator.commitment.disclosure import (
+    AFTER_OUTAGE,
+    FACTOR_ONE,
+    GridState,
+    Loss,
+    Pickup,
+    PrivateRows,
+    RegionDay,
+    site_aliases,
+)
 from coordinator.commitment.rehearsal.coupling import Rehearsed, site_position
 from coordinator.commitment.rehearsal.known_grid import link_factors
 from coordinator.market.offers import Offer
 from coordinator.market.sites import values_at_sites
+from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray, to_whole
 from topology.lost_infeed import cut_off_buses
 
 
-def disclosed_pickups(day: RegionDay, intervals: Sequence[Rehearsed]) -> tuple[Pickup, ...]:
-    """Return the `pickups` of a region's disclosure, given a rehearsal of its day and its look-ahead."""
+class _Outage(NamedTuple):
+    """An outage, and what an `island` loses for each W at each site. `failing` ends the names of its limits.
+
+    Responders replace the power at the `replaced` buses.
+    """
+
+    public_name: str
+    island: int
+    at_sites: FloatArray
+    failing: str
+    replaced: list[int]
+
+
+def disclosed_pickups(
+    day: RegionDay, intervals: Sequence[Rehearsed], networks: Sequence[PrivateRows], states: Sequence[GridState]
+) -> tuple[Pickup, ...]:
+    """Return the `pickups` of a disclosure with these networks, given a rehearsal of the day and its look-ahead."""
     if day.is_before_v10:
         return ()
     sites = [site for site, _ in site_aliases(day)]
@@ -33,18 +59,20 @@ def disclosed_pickups(day: RegionDay, intervals: Sequence[Rehearsed]) -> tuple[P
             for alias, site in enumerate(sites)
             if site in position and rehearsed.shares.get(site)
         )
-        losses = _losses(rehearsed, outages[id(rehearsed.grid)], position, sites, span.offers[place])
+        rows = networks[states[number].network]
+        losses = _losses(rehearsed, outages[id(rehearsed.grid)], rows, position, sites, span.offers[place])
         # The order of the outages must tell nothing about the grid.
         pickups.append(Pickup(tuple(responders), tuple(sorted(losses, key=Loss.encode))))
     return tuple(pickups) if any(pickup.responders or pickup.losses for pickup in pickups) else ()
 
 
-def _lost_sites(rehearsed: Rehearsed) -> Iterator[tuple[str, int, FloatArray]]:
-    """Yield the public name of each outage, an island, and what that loses for each W at each site."""
+def _lost_sites(rehearsed: Rehearsed) -> Iterator[_Outage]:
+    """Yield each outage once for each island from which it takes power."""
     network = rehearsed.grid.network
     terminals = {terminal.id for terminal in network.terminals}
     of_links = rehearsed.public.interconnection.link_outages
     island_of_bus = rehearsed.island_of_bus
+    is_inner_end = np.isin(network.bus_ids, _ends_of_inner_links(rehearsed))
     for joint in (*network.joint_outages, *of_links):
         is_lost = np.isin(network.bus_ids, [*terminals.intersection(joint.choices[0])])
         if joint.cut_off:
@@ -54,13 +82,30 @@ def _lost_sites(rehearsed: Rehearsed) -> Iterator[tuple[str, int, FloatArray]]:
             if (is_cut_off[network.from_bus[failing]] != is_cut_off[network.to_bus[failing]]).any():
                 is_lost |= is_cut_off
         name = joint.name if joint in of_links or rehearsed.grid.joined else ""
+        branches = [branch for branch in joint.choices[0] if joint in of_links or branch in network.branch_ids]
+        # As in `OutageLimits`, a joint outage of one branch names it twice.
+        failing_names = "+".join(branches * 2 if len(branches) == 1 else branches)
         for island in np.unique(island_of_bus[is_lost]).tolist():
-            yield name, island, values_at_sites(network, (is_lost & (island_of_bus == island)).astype(np.float64))
+            is_inside = is_lost & (island_of_bus == island)
+            at_sites = values_at_sites(network, is_inside.astype(np.float64))
+            yield _Outage(name, island, at_sites, failing_names, np.flatnonzero(is_inside & ~is_inner_end).tolist())
+
+
+def _ends_of_inner_links(rehearsed: Rehearsed) -> list[str]:
+    """Return the terminals of the lossless links within one island. Lines take over their flow, and no responder."""
+    network = rehearsed.grid.network
+    ties = rehearsed.public.interconnection
+    island_at = dict(zip(ties.boundary_ids, rehearsed.public.impedance.component.tolist(), strict=True))
+    island_at |= zip(network.bus_ids, rehearsed.island_of_bus.tolist(), strict=True)
+    terminals = (*network.terminals, *ties.link_terminals)
+    island_of = {terminal.id: island_at.get(terminal.bus) for terminal in terminals}
+    return [end.id for end in terminals if end.other_end and island_of.get(end.other_end) == island_of[end.id]]
 
 
 def _losses(
     rehearsed: Rehearsed,
-    outages: Sequence[tuple[str, int, FloatArray]],
+    outages: Sequence[_Outage],
+    rows: PrivateRows,
     position: Mapping[str, int],
     sites: Sequence[str],
     offers: Sequence[Offer],
@@ -70,11 +115,15 @@ def _losses(
         fixed_w[position.get(offer.bus, 0)] += offer.fixed_w
     places = [position.get(site, 0) for site in sites]
     link_count = len(rehearsed.public.interconnection.link_ids)
-    for name, island, at_sites in outages:
+    of_lines = ((place, row) for place, row in enumerate(rows.rows) if row.is_line_after_outage)
+    limits_after = grouped((row.name.partition(AFTER_OUTAGE)[2], place) for place, row in of_lines)
+    for name, island, at_sites, failing, replaced in outages:
         factors = to_whole(
             np.append(at_sites[places], link_factors(rehearsed.grid, at_sites[None], link_count)) * FACTOR_ONE
         )
         terms = tuple((place, factors.item(place)) for place in np.flatnonzero(factors).tolist())
         lost_w = round(float(at_sites @ fixed_w))
         if terms or lost_w:
-            yield Loss(name, island, terms, lost_w)
+            own_rows = limits_after.get(failing, ()) if replaced else ()
+            limits = tuple((row, round(rows.site_factors.item(row, replaced[0]) * FACTOR_ONE)) for row in own_rows)
+            yield Loss(name, island, terms, lost_w, limits)

@@ -120,11 +120,13 @@ def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
         assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.sample(1, keep=[2327, 2328])
-@pytest.mark.parametrize("seed", range(2300, 2340))
+@pytest.mark.sample(1, keep=[2327, 2328, 2341, 2343, 2352])
+@pytest.mark.parametrize("seed", range(2300, 2380))
 def test_the_plan_of_a_consortium_keeps_room_as_one_program_does(seed, monkeypatch):
+    """From seed 2340 on, lines bind after a loss, and their flows depend on which responders run."""
     plan_privately(monkeypatch)
-    features, market = draw_market(seed, wider=["consortium", "stated shares"])
+    wider = ["consortium", "stated shares", "responders with starts"][: 2 + (seed >= 2340)]
+    features, market = draw_market(seed, wider=wider)
     key = "day_ahead" if seed % 2 and not (market.store and market.has_losses) else "commitment"
     assert_law(market, simulated_stages(market, key), features)
 

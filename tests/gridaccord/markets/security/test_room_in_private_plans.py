@@ -1,4 +1,4 @@
-"""A plan that sees no region's lines commits the same units for the room of responders as a study does."""
+"""A plan that sees no region's lines commits the same units for the pick-up of lost power as a study does."""
 
 import pytest
 
@@ -6,7 +6,7 @@ import gridaccord as ga
 from tests.gridaccord.markets.security.test_pickup import AMPLE_LINE, SPUR, UNITS, coal_and_gas, codes_of, with_idle_gas
 from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.markets.support.secured_cases import LINES
-from tests.gridaccord.markets.support.unit_outages import RIGID
+from tests.gridaccord.markets.support.unit_outages import CITY, RIGID
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 
@@ -106,6 +106,69 @@ def test_a_unit_starts_for_an_outage_of_units_in_two_regions(studied):
     }
     result = studied(TOWN | tables, "storm")
     assert result.dispatch.iloc[0][["coal", "mill", "gas"]].tolist() == pytest.approx([230, 20, 50], abs=0.01)
+
+
+BEHIND_THE_LINE = CITY | {
+    "units": UNITS + "hydro,north,0,900,0\ncoal,south,0,200,0\ngas,north,10,400,3\noil,south,0,400,1",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ncoal,0,20\ngas,0,5\noil,0,90",
+}
+"""Gas is the cheapest, but would send three quarters of the pick-up over the line. Without it, oil replaces all."""
+COAL_ON_A_SPUR = {
+    "buses": CITY["buses"] + "\nplant,coast,0",
+    "branches": CITY["branches"] + "\nspur,plant,south,0,0.02,500,500",
+    "units": BEHIND_THE_LINE["units"].replace("coal,south", "coal,plant"),
+}
+COAL_BEHIND_A_LINK = {
+    "units": BEHIND_THE_LINE["units"].replace("coal,south", "coal,isle"),
+    "links": "id,from_bus,to_bus,min_mw,max_mw\nhvdc,isle,south,0,400",
+}
+COAL_AND_A_LINK = {
+    "buses": CITY["buses"] + "\nsuburb,coast,0",
+    "branches": CITY["branches"] + "\nstreet,suburb,south,0,0.02,500,500",
+    "links": "id,from_bus,to_bus,min_mw,max_mw\nhvdc,suburb,south,10,10",
+    "contingencies": "id,kind,element\nstorm,link,hvdc\nstorm,unit,coal",
+}
+COAL_IN_TWO_REGIONS = {
+    "units": BEHIND_THE_LINE["units"] + "\nmill,north,0,1,0",
+    "cost_polynomials": BEHIND_THE_LINE["cost_polynomials"] + "\nmill,0,10",
+    "contingencies": "id,kind,element\nstorm,unit,coal\nstorm,unit,mill",
+}
+
+
+@pytest.mark.parametrize(
+    ("tables", "security", "stage"),
+    [
+        ({}, "unit-coal", "commitment"),
+        ({}, "unit-coal", "day_ahead"),
+        (COAL_ON_A_SPUR, ["spur", "unit-coal"], "commitment"),
+        (COAL_BEHIND_A_LINK | {"buses": CITY["buses"] + "\nisle,hills,0"}, "link-hvdc", "commitment"),
+        (COAL_BEHIND_A_LINK | {"buses": CITY["buses"] + "\nisle,coast,0"}, "link-hvdc", "commitment"),
+        (COAL_AND_A_LINK, "storm", "commitment"),
+        (COAL_IN_TWO_REGIONS, "storm", "commitment"),
+    ],
+    ids=["unit", "sold unit", "spur", "link between regions", "link in a region", "unit and link", "two regions"],
+)
+def test_a_responder_stays_off_if_its_share_would_overload_a_line(studied, tables, security, stage):
+    result = studied(BEHIND_THE_LINE | tables, security, stage)
+    assert result.dispatch.iloc[0][["coal", "gas", "oil"]].tolist() == pytest.approx([200, 0, 0], abs=0.01)
+    assert result.totals["production_cost"] == pytest.approx(300 * 10 + 200 * 20, abs=0.1)
+
+
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
+def test_a_responder_starts_to_relieve_a_line(studied, stage):
+    """Alone, hydro would replace all of coal: hydro + coal <= 400. Oil would serve 100 MW, and the hour cost 8,000.
+
+    With gas, hydro + coal / 10 <= 400. All units run in the first rehearsal, so only a later one finds the limit.
+    """
+    tables = {
+        "buses": CITY["buses"],
+        "branches": LINES + "line,north,south,0,0.1,400,400",
+        "units": UNITS + "hydro,north,0,900,1\ncoal,south,0,200,0\ngas,south,10,400,9\noil,south,0,400,0",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ncoal,0,5\ngas,0,60\noil,0,50",
+    }
+    result = studied(tables, "unit-coal", stage)
+    assert result.dispatch.iloc[0][["hydro", "coal", "gas"]].tolist() == pytest.approx([290, 200, 10], abs=0.01)
+    assert result.totals["production_cost"] == pytest.approx(290 * 10 + 200 * 5 + 10 * 60 + 600, abs=0.1)
 
 
 def test_a_sale_with_a_car_in_a_feeder_starts_the_only_responder(tmp_path):

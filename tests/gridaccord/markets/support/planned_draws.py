@@ -181,6 +181,14 @@ def _add_stated_shares(market, dice):
     return market
 
 
+def _add_responders_with_starts(market, dice):
+    """Gas and the turbine have large shares at different buses, so their starts move the flows after a loss."""
+    for name, bus in zip(("gas", "turbine"), dice.sample("abc", 2), strict=True):
+        starts = {"min_mw": dice.number(10, 20), "start_cost": dice.number(100, 300), "min_up_h": 1}
+        market = _with_unit(market, name, bus=bus, pickup_share=dice.number(4, 8, 16), max_mw=300, **starts)
+    return replace(market, lines=[replace(line, rating_mw=dice.number(60, 80, 120)) for line in market.lines])
+
+
 FEATURES = {
     "store": _add_store,
     "losses": lambda market, _: replace(market, has_losses=True),
@@ -201,6 +209,7 @@ _WIDER_FEATURES = {
     "consortium": lambda market, _: replace(market, has_two_regions=True),
     "gateways": lambda market, _: replace(market, has_two_regions=True),
     "stated shares": _add_stated_shares,
+    "responders with starts": _add_responders_with_starts,
     "awarded shares": _add_awarded_shares,
     "three regions": lambda market, _: replace(market, has_three_regions=True),
 }
