@@ -55,6 +55,22 @@ def test_a_plan_starts_a_unit_for_the_room_that_another_region_needs(tmp_path):
     assert "plan-not-settled" not in [diagnostic.code for diagnostic in (*upland.diagnostics, *town.diagnostics)]
 
 
+def test_a_plan_stops_a_unit_whose_share_would_overload_the_line_to_another_region(tmp_path):
+    """The town imports 1 MW. The diesel is cheaper than hydro, but would add 0.75 MW to that if the engine fails."""
+    files = {
+        "units.csv": "id,bus,kind,min_mw,max_mw,pickup_share\nhydro,dam,hydro,0,3,\ndiesel,dam,oil,0.1,3,3\n"
+        "sun,pass,solar,0,1,\nengine,square,gas,0,1,\nturbine,square,gas,0,2,1\n",
+        "cost_polynomials.csv": TOWN["cost_polynomials.csv"] + "diesel,0,40\n",
+        "commitment/units.csv": TOWN["commitment/units.csv"] + "diesel,1,true\n",
+    }
+    with pilot(tmp_path, series([2] * 2) | TOWN | files, is_shared=True, security=SECURITY) as live:
+        upland, town = live.plan(hours(0, 2))
+    assert sold_mw(upland.planned, "unit-hydro") == pytest.approx([1] * 2, abs=1e-3)
+    assert sold_mw(upland.planned, "unit-diesel") == pytest.approx([0] * 2, abs=1e-3)
+    assert sold_mw(town.planned, "unit-engine") == pytest.approx([1] * 2, abs=1e-3)
+    assert "plan-not-settled" not in [diagnostic.code for diagnostic in (*upland.diagnostics, *town.diagnostics)]
+
+
 def test_real_time_keeps_the_line_free_and_each_member_verifies_it(tmp_path):
     town = {
         "load-square": Curve(-1_500_000, ()),
