@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import pairwise
 from typing import NamedTuple, overload
 
@@ -76,7 +76,12 @@ class Series(Sequence[SeriesRow]):
 
     @cached_property
     def starts_s(self) -> tuple[int, ...]:
-        return tuple(map(_start_s, self.times))
+        return _starts_s(tuple(self.times))
+
+    @cached_property
+    def offsets_s(self) -> tuple[int, ...]:
+        """The offset from UTC with which each time is written."""
+        return _offsets_s(tuple(self.times))
 
     @cached_property
     def steps_s(self) -> tuple[int, ...]:
@@ -86,8 +91,10 @@ class Series(Sequence[SeriesRow]):
     @cached_property
     def durations_s(self) -> tuple[int, ...]:
         """The length of the interval that starts at each time. The series `duration` overrides the usual rule."""
-        stated_h = self.columns.get(DURATION, np.full(len(self.times), np.nan)).tolist()
-        pairs = zip(stated_h, _usual_durations_s(self.steps_s), strict=False)
+        usual = _usual_durations_s(self.steps_s)[: len(self.times)]
+        if DURATION not in self.columns:
+            return tuple(usual)
+        pairs = zip(self.columns[DURATION].tolist(), usual, strict=False)
         return tuple(usual_s if math.isnan(hours) else round(hours * SECONDS_PER_HOUR) for hours, usual_s in pairs)
 
     @cached_property
@@ -178,6 +185,18 @@ class Actual:
 
 def _start_s(time: str) -> int:
     return int(datetime.fromisoformat(time).timestamp())
+
+
+@lru_cache(4)
+def _starts_s(times: tuple[str, ...]) -> tuple[int, ...]:
+    """Each change of a case makes new series with the same times, and a year of them is slow to parse."""
+    return tuple(map(_start_s, times))
+
+
+@lru_cache(4)
+def _offsets_s(times: tuple[str, ...]) -> tuple[int, ...]:
+    offsets = map(datetime.utcoffset, map(datetime.fromisoformat, times))
+    return tuple(int(offset.total_seconds()) if offset else 0 for offset in offsets)
 
 
 def _usual_durations_s(steps_s: Sequence[int]) -> list[int]:

@@ -89,6 +89,8 @@ def _in_rest(model: LoadModel, whole_mva: complex, rest_mva: complex) -> LoadMod
 
 def _profiles(of_parts: Series, series: Series) -> dict[Key, FloatArray]:
     """Return the series of the parts at the times of the case, or none if they lack one of these."""
+    if series and series.times == of_parts.times:
+        return dict(of_parts.columns)
     if not series or not {*series.starts_s} <= {*of_parts.starts_s}:
         return {}
     places = np.searchsorted(of_parts.starts_s, series.starts_s)

@@ -13,6 +13,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from pydantic_core import from_json
+
 from topology.errors import GridError
 from topology.tables.text import read_bytes
 
@@ -114,7 +116,8 @@ def read_elements(path: Path) -> Tables:
 def unwrapped(wrapper: Any) -> Any:
     """Return the JSON value that pandapower has wrapped, with the name of its class."""
     inner = wrapper.get("_object", wrapper)
-    return json.loads(inner) if isinstance(inner, str) else inner
+    # A year of profiles has millions of numbers, which this parser reads twice as fast as Python's own.
+    return from_json(inner) if isinstance(inner, str) else inner
 
 
 def plain(value: Any) -> Any:

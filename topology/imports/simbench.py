@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from datetime import UTC, datetime
-from itertools import pairwise
+from datetime import UTC, date, datetime, time
+from functools import lru_cache
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -24,17 +23,18 @@ class Profiles:
 
     def __init__(self, source: str, tables: Any) -> None:
         self._factors: dict[tuple[str, str], FloatArray] = {}
-        labels: Sequence[str] = ()
+        labels: tuple[str, ...] = ()
         try:
             for kind, table in zip(tables, map(unwrapped, tables.values()), strict=True):
-                columns = dict(zip(table["columns"], zip(*table["data"], strict=True), strict=False))
-                if columns and (labels := labels or columns[_TIME]) != columns.pop(_TIME):
+                if not (table["columns"] and table["data"]):
+                    continue
+                own_labels, factors = _columns(table["columns"], table["data"])
+                labels = labels or own_labels
+                if own_labels != labels:
                     raise ValueError("their tables have different times")
-                self._factors |= {
-                    _key(kind, name): np.array(cells, dtype=np.float64) for name, cells in columns.items()
-                }
+                self._factors |= {_key(kind, name): column for name, column in factors.items()}
             self.times = _times(labels)
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
+        except (ValueError, LookupError, TypeError, AttributeError) as error:
             raise GridError(source, "profiles", f"cannot be read ({error})", _REMEDY) from None
 
     def factors(self, row: Element) -> FloatArray | None:
@@ -56,20 +56,36 @@ class Profiles:
         return factors
 
 
+def _columns(names: list[str], rows: list[list[Any]]) -> tuple[tuple[str, ...], dict[str, FloatArray]]:
+    """Return the times of a table, and its other columns by name. The rows lose their times."""
+    if _TIME not in names:
+        raise ValueError(f"a table lacks the column {_TIME}")
+    place = names.index(_TIME)
+    labels = tuple(row.pop(place) for row in rows)
+    columns = np.array(rows, dtype=np.float64).T.copy()
+    return labels, dict(zip(names[:place] + names[place + 1 :], columns, strict=True))
+
+
 def _key(kind: str, name: str) -> tuple[str, str]:
     """Return the key of a profile, for a kind of table or element. Stores and generators use the same names."""
     return kind if kind in ("load", "storage") else "generator", name
 
 
-def _times(labels: Sequence[str]) -> tuple[str, ...]:
+@lru_cache(1)  # All of SimBench's grids have the same times.
+def _times(labels: tuple[str, ...]) -> tuple[str, ...]:
     """SimBench's clock is the German one, which repeats an hour in October. Profiles without that count as UTC."""
-    clock = [datetime.strptime(label, "%d.%m.%Y %H:%M") for label in labels]
+    # A year has 35,000 labels, but few different dates and times of day.
+    parts = [label.split(maxsplit=1) for label in labels]
+    days = {text: date.strptime(text, "%d.%m.%Y") for text in {day for day, _ in parts}}
+    clock = {text: time.strptime(text, "%H:%M") for text in {of_day for _, of_day in parts}}
     for zone in (_CLOCK, UTC):
-        times, seen = [], set()
-        for time in clock:
-            times.append(time.replace(tzinfo=zone, fold=int(time in seen)))
-            seen.add(time)
-        steps_s = {later.timestamp() - time.timestamp() for time, later in pairwise(times)}
-        if len(steps_s) <= 1 and min(steps_s, default=1) > 0:
-            return tuple(time.isoformat() for time in times)
+        moments = []
+        seen = set()
+        for label, (day, of_day) in zip(labels, parts, strict=True):
+            moment = datetime.combine(days[day], clock[of_day], zone)
+            moments.append(moment.replace(fold=1) if label in seen else moment)
+            seen.add(label)
+        steps_s = np.unique(np.diff([moment.timestamp() for moment in moments]))
+        if len(steps_s) <= 1 and (steps_s > 0).all():
+            return tuple(moment.isoformat() for moment in moments)
     raise ValueError("their times have unequal steps")
