@@ -13,7 +13,7 @@ import numpy as np
 from actors.fleet.plan import drawn
 from gridaccord.scenario import codes
 from gridaccord.scenario.feeder_keys import AttachedFeeder, tie_line_of
-from gridaccord.scenario.feeder_profiles import Profiles
+from gridaccord.scenario.feeder_profiles import Calendar, Profiles
 from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import count_of, some_of, suggestion
@@ -79,9 +79,14 @@ class _Template:
         self._check_keys()
         self._source = self._external_grid()
         series = file.table.completed(str(entry.case)) if file.series else _times_of(case.table)
-        feeder = with_batteries_as_stores(with_parts_apart(replace(file, series=series if series else ())))
+        # Batteries and roofs get their sizes from the whole profiles, so that these do not depend on the case's days.
+        feeder = with_parts_apart(replace(file, series=series if series else ()))
+        self._calendar = Calendar(series, case.table, entry, place) if series else None
+        if self._calendar:
+            feeder = replace(feeder, series=self._calendar.cut(feeder.table))
+        feeder = with_batteries_as_stores(feeder)
         self._feeder = self._with_idle_source(on_base(feeder, case.grid.base_mva))
-        self._profiles = Profiles(self._feeder.table, case.table, entry.day, place) if series else None
+        self._profiles = Profiles(self._feeder.table, self._calendar) if self._calendar else None
         size_mw = math.fsum(abs(bus.demand_mw) for bus in feeder.grid.buses)
         size_mw += math.fsum(max(unit.max_mw, -unit.min_mw) for unit in self._feeder.grid.resources)
         at_head = (line for line in feeder.grid.branches if self._source.bus in (line.from_bus, line.to_bus))
@@ -211,7 +216,7 @@ class _Template:
             yield "it has no costs, so its units produce for free"
         if fixed := sorted(self._feeder.grid.former_parts):
             yield f"{count_of(len(fixed), '[battery or roof keeps|batteries or roofs keep]')} the power in the file"
-        if file.series and self._profiles:
-            yield from self._profiles.assumptions()
+        if file.series and self._calendar:
+            yield from self._calendar.assumptions()
         elif self._case.series:
             yield "it has no profiles, so its values hold at all times, apart from a `load_profile`"

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import NamedTuple
 
 import numpy as np
+import scipy.sparse as sp
 from numpy.typing import NDArray
 
 from gridaccord.inputs.series_files import codes
@@ -17,7 +18,7 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import count_of
 from topology.arrays import FloatArray
 from topology.errors import GridError
-from topology.series import SECONDS_PER_HOUR
+from topology.series import SECONDS_PER_HOUR, Key, Series
 from topology.tables.clock import Seconds
 
 
@@ -33,7 +34,8 @@ class Gap(NamedTuple):
 class Curve:
     """Each value holds from its edge to the next one. `offsets_s` has the offset from UTC of the file's clock.
 
-    Values are NaN in the `gaps`. `filled_s` has the start and the end of each gap that was filled.
+    Values are NaN in the `gaps`. `filled_s` has the start and the end of each gap that was filled. A curve of
+    several series has a column of `values` for each.
     """
 
     edges_s: Seconds
@@ -41,6 +43,18 @@ class Curve:
     offsets_s: Seconds
     gaps: tuple[Gap, ...] = ()
     filled_s: tuple[tuple[int, int], ...] = ()
+
+    @staticmethod
+    def of_series(series: Series, keys: Sequence[Key]) -> Curve:
+        """Return a curve with these series of a case as its columns. They are NaN between intervals."""
+        starts_s = np.array(series.starts_s)
+        edges_s = np.union1d(starts_s, starts_s + series.durations_s)
+        columns = np.full((len(keys), len(edges_s) - 1), np.nan)
+        places = np.searchsorted(edges_s, starts_s)
+        for column, key in zip(columns, keys, strict=True):
+            column[places] = series.columns[key]
+        offsets_s = np.array(series.offsets_s)[np.searchsorted(starts_s, edges_s[:-1], "right") - 1]
+        return Curve(edges_s, np.ascontiguousarray(columns.T), offsets_s)
 
     def _places(self, times_s: Seconds) -> Seconds:
         return np.searchsorted(self.edges_s[1:-1], times_s, "right")
@@ -60,11 +74,15 @@ class Curve:
     def means(self, from_s: Seconds, until_s: Seconds) -> FloatArray:
         """Return the mean in each of these intervals, which the curve must cover."""
         firsts = self._places(from_s)
-        lasts = self._places(until_s - 1)
-        means = self.values[firsts]
-        for number in np.flatnonzero(firsts != lasts):
-            edges_s = self.edges_s[firsts[number] : lasts[number] + 2].clip(from_s[number], until_s[number])
-            means[number] = np.average(self.values[firsts[number] : lasts[number] + 1], weights=np.diff(edges_s))
+        counts = self._places(until_s - 1) - firsts + 1
+        intervals = np.repeat(np.arange(len(from_s)), counts)
+        places = np.arange(len(intervals)) + (firsts + counts - counts.cumsum())[intervals]
+        overlaps_s = np.minimum(self.edges_s[places + 1], until_s[intervals])
+        overlaps_s -= np.maximum(self.edges_s[places], from_s[intervals])
+        weights_s = sp.csr_array((overlaps_s, (intervals, places)), shape=(len(from_s), len(self.values)))
+        means: FloatArray = ((weights_s @ self.values).T / (until_s - from_s)).T
+        # A single value gets no rounding error.
+        means[counts == 1] = self.values[firsts[counts == 1]]
         return means
 
     def in_steps(self, step_s: int) -> Curve:

@@ -32,7 +32,8 @@ from topology.grid import (
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 LANE = {"case": "lane", "buses": ["a", "b"]}
-MIDNIGHT = datetime.fromisoformat("2016-04-30T00:00:00+02:00")
+MIDNIGHT = datetime.fromisoformat("2016-04-30T00:00:00+00:00")
+SUMMER_MIDNIGHT = datetime.fromisoformat("2030-05-01T00:00:00+02:00")
 
 
 def town():
@@ -98,7 +99,8 @@ def test_copies_hang_on_their_buses_in_turn():
         pytest.param({}, {"day": "2016-04-30"}, [0.5, 2.5, 4.5], id="a chosen day"),
         pytest.param({"steps": 48}, {}, [0.5, 2.5, 4.5], id="the first day"),
         pytest.param({"steps": 48, "first": MIDNIGHT + timedelta(hours=1)}, {}, [46.5, 0.5, 2.5], id="repeated"),
-        pytest.param({"first": MIDNIGHT.replace(2030, 5, 1)}, {}, [4.5, 6.5, 8.5], id="the same instants"),
+        pytest.param({"first": SUMMER_MIDNIGHT}, {}, [4.5, 6.5, 8.5], id="the same instants"),
+        pytest.param({"first": SUMMER_MIDNIGHT.replace(2016)}, {}, [4.5, 6.5, 8.5], id="the same hours of UTC"),
     ],
 )
 def test_profiles_are_averaged_on_the_days_of_the_case(tmp_path, file, entry, expected_kw):
