@@ -1,7 +1,8 @@
 """Keeps the programs of the weather years between rounds: in this process, or in Ray actors.
 
 Each year has an actor of its own if there are enough cores. Otherwise years share actors, because a process costs
-seconds and memory. An actor that is lost is replaced. Its years then lose their bases, but no cut is lost.
+seconds and memory. An actor that is lost is replaced, and one that begins late takes over some years. These years then
+lose their bases, but no cut is lost.
 """
 
 from __future__ import annotations
@@ -12,22 +13,27 @@ from contextlib import contextmanager
 from typing import Any
 
 from gridaccord.studies.sizing.year import SizedYear, YearInput
-from gridaccord.studies.tasks.holders import Holders, holder_count
+from gridaccord.studies.tasks.holders import Holder, Holders
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.errors import ConfigurationError, GridAccordError
-from gridaccord_base.grouping import grouped
 
 Question = Callable[[SizedYear], Any]
 Ask = Callable[[Question, Sequence[int]], dict[int, Any]]
 """Returns the answers of some years, by their numbers."""
 
 
-class YearHolder:
+class YearHolder(Holder):
     """Builds the program of each of its years when that is first needed."""
 
     def __init__(self, years: Mapping[int, YearInput]) -> None:
         self._inputs = dict(years)
         self._programs: dict[int, SizedYear] = {}
+
+    def hold(self, years: Mapping[int, YearInput]) -> dict[int, Any]:
+        """Keep only these years from now on. Return no answers."""
+        self._inputs = dict(years)
+        self._programs = {number: program for number, program in self._programs.items() if number in years}
+        return {}
 
     def ask(
         self, question: Question, numbers: Sequence[int], libraries: Mapping[str, str] | None = None
@@ -64,33 +70,40 @@ def held_years(years: Sequence[YearInput], tasks: TaskOptions) -> Iterator[Ask]:
     from actors.cluster.connection import connected  # Ray takes a second to import.
 
     with connected(tasks.address, workers):
-        actors = _Actors(years, holder_count(len(years), workers), tasks.say)
+        actors = _Actors(years, tasks)
         try:
+            actors.places(range(len(years)))
             yield actors.ask
         finally:
             actors.close()
 
 
-class _Actors(Holders):
-    """Each of `count` actors has every `count`-th year."""
+class _Actors(Holders[int]):
+    """The actors of the years, which go by their numbers."""
 
-    def __init__(self, years: Sequence[YearInput], count: int, say: Callable[[str], None]) -> None:
-        def years_of(place: int) -> tuple[dict[int, YearInput]]:
-            return ({number: years[number] for number in range(place, len(years), count)},)
+    def __init__(self, years: Sequence[YearInput], tasks: TaskOptions) -> None:
+        def shown(numbers: Sequence[int]) -> str:
+            return "weather year " + ", ".join(years[number].name or "1" for number in numbers)
 
-        def name_of(place: int) -> str:
-            return "weather year " + ", ".join(year.name or "1" for year in years[place::count])
-
-        super().__init__(YearHolder, count, years_of, name_of, say)
+        super().__init__(YearHolder, ({},), len(years), shown, tasks)
+        self._years = years
+        self._sent: dict[int, tuple[object, tuple[int, ...]]] = {}
+        """For each place, the actor that has got years, and their numbers."""
 
     def ask(self, question: Question, numbers: Sequence[int]) -> dict[int, Any]:
         """An `Ask`. Raises the errors of the years, and ServiceError if an actor is lost again and again."""
         from actors.cluster.sources import library_versions
 
-        held = grouped((number % len(self.handles), number) for number in numbers)
+        held = self.places(numbers)
 
-        def called(place: int) -> list[Any]:
-            return [self.handles[place].ask.remote(question, held[place], library_versions())]
+        def called(place: int) -> Iterator[Any]:
+            handle = self.handles[place]
+            own = self.held_at(place)
+            holder, sent = self._sent.get(place, (None, ()))
+            if holder is not handle or sent != own:
+                self._sent[place] = handle, own
+                yield handle.hold.remote({number: self._years[number] for number in own})
+            yield handle.ask.remote(question, held[place], library_versions())
 
         answers = self.answers(held, called, "if memory is short, resume with fewer years or more machines")
         return dict(sorted(pair for answer in answers for pair in answer.items()))

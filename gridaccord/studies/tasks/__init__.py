@@ -1,5 +1,6 @@
 """Independent tasks on the cores of this machine or on a Ray cluster, for sweeps and long studies.
 
+machines  watches the CPUs of a cluster, and says that the work waits for one
 pool      runs tasks, and starts one again if its worker is lost
 progress  says how much of the work is done, and how much time is left
 options   the options of commands that choose the workers

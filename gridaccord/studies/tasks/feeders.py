@@ -15,11 +15,10 @@ from actors.cluster.connection import connected, is_own_cluster
 from actors.cluster.sources import library_versions
 from coordinator.market.feeder_bid import FeederMarket
 from gridaccord.scenario.feeder_workers import ArgumentsOf, Workers, using_workers
-from gridaccord.studies.tasks.holders import Holders, holder_count
+from gridaccord.studies.tasks.holders import Holder, Holders
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import check_libraries
 from gridaccord_base.garbage import YOUNG_OBJECTS, rare_collections
-from gridaccord_base.grouping import grouped
 from gridaccord_base.text import count_of
 
 LEAST_FEEDERS = 10
@@ -29,7 +28,7 @@ _FEEDERS_PER_CALL = 32
 """Actors work on the first calls while this process prepares the later ones, and unpacks the answers."""
 
 
-class FeederHolder:
+class FeederHolder(Holder):
     """Keeps the latest program of each of its feeders."""
 
     def __init__(self, libraries: Mapping[str, str]) -> None:
@@ -70,8 +69,7 @@ class _FeederActors(Workers):
     def __init__(self, tasks: TaskOptions, connection: ExitStack) -> None:
         self._tasks = tasks
         self._connection = connection
-        self._holders: Holders | None = None
-        self._place_of: dict[str, int] = {}
+        self._holders: Holders[str] | None = None
         self._sent: dict[str, tuple[object, object]] = {}
         """The latest program of each feeder, and the actor that has it."""
 
@@ -85,9 +83,7 @@ class _FeederActors(Workers):
         if len(names) < LEAST_FEEDERS and self._sent.keys().isdisjoint(names):
             return super().work(function, names, arguments_of)
         holders = self._holders or self._start(len(names))
-        for name in names:
-            self._place_of.setdefault(name, len(self._place_of) % len(holders.handles))
-        names_at = grouped((self._place_of[name], name) for name in names)
+        names_at = holders.places(names)
 
         def started(place: int) -> Iterator[Any]:
             handle = holders.handles[place]
@@ -107,14 +103,14 @@ class _FeederActors(Workers):
         results = {name: result for answer in answers for name, result in pickle.loads(answer).items()}
         return {name: results[name] for name in names}
 
-    def _start(self, feeders: int) -> Holders:
+    def _start(self, feeders: int) -> Holders[str]:
         say, address, workers, _ = self._tasks
         self._connection.enter_context(connected(address, workers))
-        count = holder_count(feeders, workers)
-        say(f"spreading {feeders} feeders over {count_of(count, '[worker|workers]')}")
-        self._holders = Holders(FeederHolder, count, lambda _: (library_versions(),), self._name_of, say)
+        self._holders = Holders(FeederHolder, (library_versions(),), feeders, _shown, self._tasks, LEAST_FEEDERS)
         self._connection.callback(self._holders.close)
+        say(f"spreading {feeders} feeders over {count_of(self._holders.first_count, '[worker|workers]')}")
         return self._holders
 
-    def _name_of(self, place: int) -> str:
-        return f"feeder {next(name for name, at in self._place_of.items() if at == place)} and others"
+
+def _shown(names: Sequence[str]) -> str:
+    return f"feeder {names[0]} and others"

@@ -10,7 +10,6 @@ import os
 import platform
 import re
 import time
-import warnings
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import ExitStack
@@ -25,18 +24,15 @@ from actors.cluster.connection import alive_nodes, connected, is_own_cluster
 from actors.cluster.sources import library_versions
 from coordinator.commitment.stage import Say, quiet
 from coordinator.node.setup.errors import ServiceError
+from gridaccord.studies.tasks.machines import WATCH_S, CpuWatch
 from gridaccord_base.errors import ConfigurationError
 
 _TRIES = 3
 """Number of attempts for a task whose worker crashes."""
 _LOSSES = 10
 """A task may lose this many machines. Clouds take them back at any time, but a task could also bring them down."""
-_REMINDER_S = 60.0
-"""The time between two notices that tasks wait for a machine."""
 _PROBE = object()
 """The key of a task that only asks the cluster for a first CPU."""
-_WATCH_S = 2.0
-"""The time between two checks for lost machines."""
 _MOST_STARTED = 2000
 """Ray gets this many tasks at a time. Those that wait make a cluster grow."""
 
@@ -92,9 +88,7 @@ class TaskPool:
         self._running: dict[Any, _Task] = {}
         self._nodes: set[str] = set()
         self._own_cpus = None if is_timed else workers
-        self._most_cpus = 0
-        """The CPUs of the largest machine."""
-        self._remind_s = 0.0
+        self._cpus = CpuWatch(notice)
 
     def __enter__(self) -> Self:
         return self
@@ -146,14 +140,14 @@ class TaskPool:
             self._connect()
             if time.monotonic() >= watch_s:
                 yield from self._watch_machines()
-                watch_s = time.monotonic() + _WATCH_S
+                watch_s = time.monotonic() + WATCH_S
             self._start_waiting()
-            for reference in ray.wait(list(self._running), timeout=_WATCH_S)[0]:
+            for reference in ray.wait(list(self._running), timeout=WATCH_S)[0]:
                 yield from self._receive(reference)
 
     def _start_waiting(self) -> None:
         while self._waiting and len(self._running) < (self._workers or _MOST_STARTED):
-            if self._most_cpus or self._waiting[0].cpus == 1:
+            if self._cpus.most_cpus or self._waiting[0].cpus == 1:
                 self._start(self._waiting.popleft())
             elif self._running:
                 return
@@ -163,14 +157,7 @@ class TaskPool:
 
     def _watch_machines(self) -> Iterator[tuple[_Task, Crash]]:
         nodes = alive_nodes()
-        self._most_cpus = int(max((node["Resources"].get("CPU", 0) for node in nodes), default=0))
-        if not self._most_cpus and time.monotonic() >= self._remind_s:
-            self._remind_s = time.monotonic() + _REMINDER_S
-            remedy = "unless the cluster grows by itself, add one with `ray start --address=...`"
-            line = f"the tasks wait for a machine, because the Ray cluster has no CPU; {remedy}"
-            if self._notice is quiet:
-                warnings.warn(line, RuntimeWarning, stacklevel=1)
-            self._notice(line)
+        self._cpus.update(nodes, time.monotonic())
         yield from self._leave_lost_machines({node["NodeID"] for node in nodes})
 
     def _leave_lost_machines(self, alive: set[str]) -> Iterator[tuple[_Task, Crash]]:
@@ -198,7 +185,7 @@ class TaskPool:
         task.node = None
         remote: Any = ray.remote(_call if _is_client() else _stream)
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
-        remote = remote.options(num_cpus=max(1, min(task.cpus, self._most_cpus)), max_retries=0, name=task.name)
+        remote = remote.options(num_cpus=max(1, min(task.cpus, self._cpus.most_cpus)), max_retries=0, name=task.name)
         self._running[remote.remote(library_versions(), task.function, *task.arguments)] = task
 
     def _receive(self, reference: Any) -> Iterator[tuple[_Task, object]]:

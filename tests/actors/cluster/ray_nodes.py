@@ -37,7 +37,7 @@ def environment() -> dict[str, str]:
 class RayNodes:
     """A head node and further nodes. Drivers connect to `address`."""
 
-    def __init__(self) -> None:
+    def __init__(self, head_cpus: int = 1) -> None:
         self._folder = Path(tempfile.mkdtemp(prefix="ray-"))
         self._log = (self._folder / "start.log").open("wb")
         (port,) = free_ports(1)
@@ -49,7 +49,7 @@ class RayNodes:
             "--include-dashboard=false",
             f"--temp-dir={self._folder}",
         )
-        self._nodes = [self._start(*head)]
+        self._nodes = [self._start(*head, cpus=head_cpus)]
         try:
             wait(self._answers, "the head of the Ray cluster")
         except BaseException:
@@ -81,8 +81,8 @@ class RayNodes:
         self._log.close()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def _start(self, *options: str) -> subprocess.Popen[bytes]:
-        command = [*RAY, "start", "--block", "--num-cpus=1", "--object-store-memory=100000000", *options]
+    def _start(self, *options: str, cpus: int = 1) -> subprocess.Popen[bytes]:
+        command = [*RAY, "start", "--block", f"--num-cpus={cpus}", "--object-store-memory=100000000", *options]
         return subprocess.Popen(command, env=environment(), stdout=self._log, stderr=self._log)
 
     def _started(self) -> int:
@@ -97,9 +97,9 @@ class RayNodes:
 
 
 @contextmanager
-def ray_nodes() -> Iterator[RayNodes]:
+def ray_nodes(head_cpus: int = 1) -> Iterator[RayNodes]:
     """Provide a cluster, and remove it at the end."""
-    nodes = RayNodes()
+    nodes = RayNodes(head_cpus)
     try:
         yield nodes
     finally:
