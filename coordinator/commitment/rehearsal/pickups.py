@@ -22,7 +22,7 @@ from coordinator.commitment.rehearsal.known_grid import link_factors
 from coordinator.market.offers import Offer
 from coordinator.market.sites import values_at_sites
 from gridaccord_base.grouping import grouped
-from topology.arrays import FloatArray, to_whole
+from topology.arrays import BoolArray, FloatArray, to_whole
 from topology.lost_infeed import cut_off_buses
 
 
@@ -72,31 +72,36 @@ def _lost_sites(rehearsed: Rehearsed) -> Iterator[_Outage]:
     terminals = {terminal.id for terminal in network.terminals}
     shared = rehearsed.public.interconnection.shared_outages
     island_of_bus = rehearsed.island_of_bus
-<<<<<<< HEAD
-    for joint in (*network.joint_outages, *shared):
-=======
     is_inner_end = np.isin(network.bus_ids, _ends_of_inner_links(rehearsed))
-    for joint in (*network.joint_outages, *of_links):
->>>>>>> h-plan
+    for joint in (*network.joint_outages, *shared):
         is_lost = np.isin(network.bus_ids, [*terminals.intersection(joint.choices[0])])
-        if joint.cut_off:
+        if joint in shared:
+            is_lost |= _behind_ties(rehearsed, joint.name)
+        elif joint.cut_off:
             is_cut_off = cut_off_buses(network, joint)
             failing = joint.places(network.branch_ids)
             # After switching, another line may keep the part supplied.
             if (is_cut_off[network.from_bus[failing]] != is_cut_off[network.to_bus[failing]]).any():
                 is_lost |= is_cut_off
-<<<<<<< HEAD
         name = joint.name if joint in shared or rehearsed.grid.joined else ""
-=======
-        name = joint.name if joint in of_links or rehearsed.grid.joined else ""
-        branches = [branch for branch in joint.choices[0] if joint in of_links or branch in network.branch_ids]
+        branches = [branch for branch in joint.choices[0] if joint in shared or branch in network.branch_ids]
         # As in `OutageLimits`, a joint outage of one branch names it twice.
         failing_names = "+".join(branches * 2 if len(branches) == 1 else branches)
->>>>>>> h-plan
         for island in np.unique(island_of_bus[is_lost]).tolist():
             is_inside = is_lost & (island_of_bus == island)
             at_sites = values_at_sites(network, is_inside.astype(np.float64))
             yield _Outage(name, island, at_sites, failing_names, np.flatnonzero(is_inside & ~is_inner_end).tolist())
+
+
+def _behind_ties(rehearsed: Rehearsed, name: str) -> BoolArray:
+    """Return True for each of the region's buses that a shared outage cuts off."""
+    grid = rehearsed.grid
+    block = rehearsed.public.interconnection.boundary_of(grid.index)
+    cut_off = [
+        bus for outage in rehearsed.public.shared_infeeds.values() if outage.name == name for bus in outage.cut_off
+    ]
+    own = grid.boundary[np.isin(np.arange(block.start, block.stop), cut_off)]
+    return np.isin(grid.network.components, grid.network.components[own])
 
 
 def _ends_of_inner_links(rehearsed: Rehearsed) -> list[str]:
@@ -105,7 +110,7 @@ def _ends_of_inner_links(rehearsed: Rehearsed) -> list[str]:
     ties = rehearsed.public.interconnection
     island_at = dict(zip(ties.boundary_ids, rehearsed.public.impedance.component.tolist(), strict=True))
     island_at |= zip(network.bus_ids, rehearsed.island_of_bus.tolist(), strict=True)
-    terminals = (*network.terminals, *ties.link_terminals)
+    terminals = (*network.terminals, *ties.shared_terminals)
     island_of = {terminal.id: island_at.get(terminal.bus) for terminal in terminals}
     return [end.id for end in terminals if end.other_end and island_of.get(end.other_end) == island_of[end.id]]
 

@@ -65,6 +65,14 @@ def test_a_unit_starts_for_its_room_with_losses(studied):
     assert result.dispatch.iloc[0][["gas", "oil"]].tolist() == pytest.approx([50, 0], abs=0.01)
 
 
+def test_a_unit_starts_for_the_import_over_a_radial_tie_line(studied):
+    """Only gas can replace the import. At its minimum, it has room for 150 MW, and oil serves the rest."""
+    units = UNITS + "coal,north,0,400,0\ngas,south,50,200,1\noil,south,0,500,0"
+    costs = "unit,c0,c1\ncoal,0,10\ngas,0,60\noil,0,40"
+    result = studied(TOWN | {"units": units, "cost_polynomials": costs}, "line")
+    assert result.dispatch.iloc[0][["coal", "gas", "oil"]].tolist() == pytest.approx([150, 50, 100], abs=0.01)
+
+
 @pytest.mark.parametrize(("own_demand_mw", "gas_mw"), [(0, 50), (100, 0)])
 def test_a_unit_starts_for_the_export_of_a_spur(studied, own_demand_mw, gas_mw):
     """Hydro can replace 350 MW. The blocks run at 400 MW, and export what their own bus leaves."""
