@@ -13,7 +13,7 @@ import numpy as np
 from coordinator.market.coupling.announcement import Announcement
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import HUB, expect
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed, to_fixed_price
+from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, PRICE_LIMIT, from_fixed, to_fixed, to_fixed_price
 from topology.arrays import FloatArray, IntArray
 
 ROUNDING_UNITS = 4
@@ -24,6 +24,7 @@ ROUNDING_SHARE = 2.0**-34
 One floating-point operation has a relative error of up to 2**-53. The share is much larger, because an ill-conditioned
 impedance matrix amplifies such errors. The tolerance is still tiny: 6 W in 100 GW. In any case, the announced integers
 must also pass the checks of the certificates."""
+_LARGEST_MICRO = (PRICE_LIMIT >> PRICE_BITS) - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +70,10 @@ def computed_boundary(
     rows = np.array([gate.row for gate in gates]).reshape(len(gates), len(injection))
     shadow, impedance = from_fixed(announced.shadow_price, PRICE_BITS), public.impedance.matrix
     angles = public.impedance.solve(slice(None), injection)
+    # With too few published offers, the penalties of many limits add up. Such prices only call for more offers.
+    difference = (shadow @ rows).clip(-_LARGEST_MICRO, _LARGEST_MICRO)
     return ComputedBoundary(
-        state=BoundaryState(to_fixed(angles, ANGLE_BITS), to_fixed_price(shadow @ rows)),
+        state=BoundaryState(to_fixed(angles, ANGLE_BITS), to_fixed_price(difference)),
         angle_magnitude=_largest(np.abs(impedance) @ np.abs(injection)) * 2.0**ANGLE_BITS,
         price_magnitude=_largest(np.abs(shadow) @ np.abs(rows)) * 2.0**PRICE_BITS,
     )

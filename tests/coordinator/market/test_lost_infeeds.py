@@ -19,7 +19,7 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from coordinator.market.pickup import shares_of
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.market.test_never_refused import CheckedHub
-from tests.support.coupling import MW, STANDARD_WINDOW, couple
+from tests.support.coupling import MW, couple
 from tests.support.random_grids import Market
 from topology.ac.feeders import market_network
 from topology.grid import Branch, Bus, ControllableLink, Grid, NamedOutage, Ratings, Resource, terminal_site
@@ -43,12 +43,12 @@ def market_on(grid, prices):
     )
 
 
-def coupled(session, market, shares, number=0, window=STANDARD_WINDOW):
+def coupled(session, market, shares, number=0):
     """Couple an interval with these shares, and check the certificate of the whole grid."""
     ranges_w = {offer.bus: (0, offer.steps[0].width_w) for offer in market.offers}
     by_terminal = {terminal_site(f"unit-{unit}"): share for unit, share in whole_shares(shares).items()}
     session.use_responders(running_responders(by_terminal, ranges_w, {}))
-    found = couple(session, market, number, window)
+    found = couple(session, market, number)
     found = replace(found, problem=replace(found.problem, network=session.network_of(found.outcome)))
     verify(found.problem, found.clearing)
     return found
@@ -201,13 +201,11 @@ def test_a_session_with_new_shares_in_each_interval_equals_one_program(seed):
 @pytest.mark.sample(2, keep=[0])
 @pytest.mark.parametrize("seed", range(40))
 def test_outages_that_cut_off_regions_or_span_them_equal_one_program(seed):
-    """The prices are drawn anew for each interval, so the last ones say nothing about the offers to publish."""
-    check_equals_one_program(
-        radial_grid(seed), seed, replace(STANDARD_WINDOW, half_width_micro_per_mwh=LOST_LOAD * MICRO)
-    )
+    """The prices are drawn anew for each interval. So a first round lacks offers, and breaks dozens of kept limits."""
+    check_equals_one_program(radial_grid(seed), seed)
 
 
-def check_equals_one_program(grid, seed, window=STANDARD_WINDOW):
+def check_equals_one_program(grid, seed):
     random = Random(seed)
     session = None
     for number in range(3):
@@ -215,7 +213,7 @@ def check_equals_one_program(grid, seed, window=STANDARD_WINDOW):
         shares = {unit.id: random.randint(1, 4) for unit in grid.resources if random.random() < 0.7}
         market = market_on(grid, prices)
         session = session or checked_session(market)
-        found = coupled(session, market, shares, number, window)
+        found = coupled(session, market, shares, number)
         room_price = OVERLOAD * found.outcome.public.room_weight / 2**40
         cost = pytest.approx(reference_cost(grid, prices, shares, room_price), rel=1e-6, abs=1)
         assert found.objective / MICRO == cost
