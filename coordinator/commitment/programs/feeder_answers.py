@@ -12,7 +12,7 @@ from coordinator.commitment.programs.look_ahead import LookAhead, Plan
 from coordinator.commitment.programs.periods import Period, PlacedStore, StoreLimits
 from coordinator.market.linear_program import Solution
 from coordinator.market.offers import MICRO, MarketRules
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, to_whole
 from topology.units import W_PER_MW
 
 _SAME_PER_MWH = 1e-4
@@ -83,7 +83,19 @@ class AnsweringProgram(LookAhead):
 
     def _export_mw(self, solution: Solution) -> FloatArray:
         middle_mw = self._program.variables.high[self._parent] / 2
-        return np.asarray(middle_mw - solution.columns[self._parent] * self._unit_mw)
+        return np.asarray(middle_mw - solution.columns[self._parent] * self._unit_mw - self._missed_loss_mw(solution))
+
+    def _missed_loss_mw(self, solution: Solution) -> FloatArray:
+        """Return the true losses of each period, less those of the tangents at which the passes have ended.
+
+        A tangent lies below the losses. So a mix would prefer the least exact answers, and promise too much export.
+        """
+        if (passes := self._grid.passes) is None:
+            return np.zeros(len(self._parent))
+        values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
+        periods = zip(passes.losses, self._grid.flows_w(self._injection_w(values_w)), strict=True)
+        true_w = np.array([losses.true_at_buses_w(to_whole(flow_w)).sum() for losses, flow_w in periods])
+        return np.asarray((true_w - self._loss_w(values_w).sum(axis=1)) / W_PER_MW)
 
     def plan_at(self, price_per_mwh: FloatArray) -> Plan:
         """Return an optimum at these prices, with the LMPs and the water values that follow from them."""
