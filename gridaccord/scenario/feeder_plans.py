@@ -11,8 +11,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-import numpy as np
-
 from actors.fleet.plan import MILLION, Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels
 from coordinator.commitment.bands import continued
@@ -21,13 +19,13 @@ from coordinator.commitment.feeder_mix import HeadPrices, Mix, SketchedFeeder, m
 from coordinator.commitment.model import Assets, Plan, Worth
 from coordinator.commitment.outcome import checked_day
 from coordinator.commitment.programs.feeder_answers import Answer
-from coordinator.market.offers import Offer, build_book
+from coordinator.market.offers import Offer, Step, build_book
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.joined_feeders import with_parents
 from gridaccord.scenario.feeder_workers import expect_feeders, for_each_feeder
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import networks_of
-from gridaccord.scenario.look_ahead.feeder import FeederDay, FeederHorizon
+from gridaccord.scenario.look_ahead.feeder import FeederDay, FeederHorizon, lone_bus
 from gridaccord.scenario.look_ahead.outlook import Excerpt, MixedInterval
 from gridaccord.scenario.market_model import Expectation, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
@@ -75,12 +73,12 @@ def _can_answer(market: ScenarioMarket, regions: Collection[str]) -> bool:
 def _mixed_plan(market: ScenarioMarket, numbers: range, sites: Sequence[StoreSite], ends: Mapping[str, Any]) -> Excerpt:
     """Return the plan of these stores in intervals without a gap. Raises SolverError, CommitmentError."""
     days = _MixedDays(market, numbers, sites, ends)
-    mixed = [interval for day in days.days for interval in days.plan(day)]
     # Only at the start of a stretch does the case say which units run. A plan above the feeders knows no strategy.
     has_first_states = market.outlook().number_after_cut(market.intervals[numbers.start].start_s) is None
     is_binding = market.planning.is_committed and has_first_states and not market.expectation.previews
+    mixed = [interval._replace(is_binding=is_binding) for day in days.days for interval in days.plan(day)]
     targets = [days.targets[site.store.name] for site in sites]
-    return Excerpt(targets, [0.0] * len(numbers), 0.0, mixed=mixed if is_binding else ())
+    return Excerpt(targets, [0.0] * len(numbers), days.excess_cost(ends), mixed=mixed)
 
 
 class _MixedDays:
@@ -107,6 +105,8 @@ class _MixedDays:
         duration_s = market.intervals[0].duration_s
         self._lowest = {site.store.name: lowest_levels(site.store, numbers, duration_s) for site in sites}
         self._left: dict[str, tuple[Assets, Plan]] = {}
+        self._foreseen: dict[str, tuple[int, ...]] = {}
+        """By head: the prices that the last plan has expected after its day."""
         self.targets: dict[str, list[Target]] = {site.store.name: [] for site in sites}
 
     def _terminal_values(
@@ -146,15 +146,48 @@ class _MixedDays:
         mix = mixed_day(inputs, self._networks[rows], sketched, ask, self._rules)
         self._add_targets(feeders, mix, rows, len(day))
         self._left = {region.region: (region.assets, own_plan(region, mix.turn)) for region in inputs}
+        prices = {head: tuple(round(price * MILLION) for price in own.tolist()) for head, own in mix.prices.items()}
+        self._foreseen = {head: own[len(day) :] for head, own in prices.items()}
+        by_interval = [{head: own[number] for head, own in prices.items()} for number in range(len(day))]
         units = [pair for assets, plan in self._left.values() for pair in zip(assets.units, plan.units, strict=True)]
         return [
             MixedInterval(
                 frozenset(unit.name for unit, plan in units if plan.on[number]),
-                {head: round(prices[number] * MILLION) for head, prices in mix.prices.items()},
+                at_heads,
                 round(mix.gap * MILLION / len(day)),
+                self._leeway(day[number], at_heads),
             )
-            for number in range(len(day))
+            for number, at_heads in enumerate(by_interval)
         ]
+
+    def _leeway(self, place: int, prices: Mapping[str, int]) -> Mapping[str, list[Offer]]:
+        """Return an offer for each head, whose power is 0 if all stores keep to their plan."""
+        ranges_w: dict[tuple[str, str], list[list[int]]] = {}
+        for name, feeder in self._feeders.items():
+            for store in (site.store for site in self._horizons[name].sites):
+                limits = store.limits_in(self._numbers[place])
+                ends_w = sorted(
+                    store.direction * end_w for end_w in (limits.charge_w, -limits.discharge_w - limits.solar_w)
+                )
+                planned_w = self.targets[store.name][place].power_w
+                ranges_w.setdefault((feeder.parent, feeder.head), []).append([end_w - planned_w for end_w in ends_w])
+        offers = []
+        for (region, head), own_w in ranges_w.items():
+            low_w, high_w = map(sum, zip(*own_w, strict=True))
+            offers.append((region, Offer(f"stores at {head}", head, low_w, (Step(high_w - low_w, prices[head]),))))
+        return grouped(offers)
+
+    def excess_cost(self, ends: Mapping[str, Any]) -> float:
+        """Return the most that one plan of all days could save with the same units running. Raises SolverError."""
+        if len(self.days) == 1 and ends["is_undivided"]:
+            return 0.0
+        last_rows = [day[-1] for day in self.days]
+
+        def arguments(name: str) -> tuple[Any, ...]:
+            targets = [self.targets[site.store.name] for site in self._horizons[name].sites]
+            return self._horizons[name], targets, last_rows, self._terminal[name][self._numbers.stop], ends
+
+        return sum(for_each_feeder(FeederHorizon.forgone_profit, [*self._horizons], arguments).values())
 
     def _inputs(self, day: range) -> list[RegionDay]:
         """Return the regions without the answering feeders. Their units begin as the day before has left them."""
@@ -168,7 +201,12 @@ class _MixedDays:
 
         def begun(region: RegionDay) -> RegionDay:
             left = self._left.get(region.region)
-            return replace(region, assets=continued(region.assets, *left)) if left else region
+            if not left:
+                return region
+            # Among optimal prices, the stores get those for which they have charged on the day before.
+            heads = (feeder.head for feeder in self._feeders.values() if feeder.parent == region.region)
+            foreseen = {head: self._foreseen[head] for head in heads}
+            return replace(region, assets=continued(region.assets, *left), foreseen=foreseen)
 
         given = self._planner.inputs(day.start, len(day))
         return [checked_day(begun(above(given[region])), self._rules) for region in sorted(given)]
@@ -206,8 +244,7 @@ def _horizons(
     def own_networks(name: str) -> list[DcNetwork]:
         if name in place_of:
             return [of_interval[place_of[name]] for of_interval in networks]
-        none = np.zeros(0, dtype=np.int64)
-        return [DcNetwork(name, (sites_in[name][0].bus,), (), (), none, none, none, none, none, none)] * len(numbers)
+        return [lone_bus(name, sites_in[name][0].bus)] * len(numbers)
 
     return {
         name: FeederHorizon(

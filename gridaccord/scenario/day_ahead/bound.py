@@ -6,10 +6,12 @@ trade any energy at one water value. Both only add choices, so the bounds of the
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import reduce
+from itertools import chain
 
 import numpy as np
 
@@ -28,6 +30,7 @@ from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.last_mw import MOST_GRAIN_W
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
+from gridaccord.scenario.look_ahead.outlook import MixedInterval
 from topology.arrays import FloatArray
 
 _MOST_DAYS = 7
@@ -70,6 +73,15 @@ def _bound(outlook: StoreOutlook, days: Sequence[PlannedDay], *, is_short: bool)
         return sum(_Stage(outlook, [day], is_planned=False, is_short=is_short).bound() for day in days)
 
 
+def _with_leeway(day: RegionDay, mixed: Sequence[MixedInterval]) -> RegionDay:
+    """Return a region in which the stores that answer prices may leave their plan, and so save a start.
+
+    Their plan is optimal at its prices, so each other MWh costs at least that price.
+    """
+    intervals = zip(day.offers, mixed, strict=True)
+    return replace(day, offers=[[*own, *interval.leeway.get(day.region, ())] for own, interval in intervals])
+
+
 class _Stage:
     """The program of some days without a look-ahead. If it `is_planned`, it has one day, whose units run as planned.
 
@@ -83,6 +95,10 @@ class _Stage:
         first_values = outlook.traded_values(start_s)
         last_values = outlook.traded_values(days[-1].intervals[-1].end_s)
         regions = [self._inputs(region, last_values) for region in sorted(days[0].inputs)]
+        first = bisect_left(outlook.intervals, start_s, key=lambda timed: timed.start_s)
+        mixed = () if is_planned else outlook.mixed(range(first, first + len(regions[0].offers)))
+        if mixed:
+            regions = [_with_leeway(day, mixed) for day in regions]
         self._plans = next(iter(days[0].stage.planned.values())).turn.plans
         decided = {
             day.region: [unit.on for unit in plan.units]
@@ -105,6 +121,11 @@ class _Stage:
             loss_share=SMALL_DAY_LOSS_SHARE,
         )
         program = self._day.program
+        for interval, weight_h in zip(mixed, self._day.weight_h, strict=False):
+            # The offers begin at the stores' lowest power, but the planned power is to cost nothing.
+            offers = chain.from_iterable(interval.leeway.values())
+            micro_per_h = sum(offer.fixed_w * offer.steps[0].price_micro_per_mwh for offer in offers) / MILLION
+            program.column(1, 1, micro_per_h * weight_h / MILLION)
         for region, disclosure, stores in zip(regions, self._day.disclosures, self._day.stores, strict=True):
             bought = self._by_store(region, first_values)
             sold = np.nan_to_num(self._by_store(region, last_values))

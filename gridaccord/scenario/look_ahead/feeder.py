@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -14,18 +14,27 @@ from actors.fleet.storage import UNITS_PER_WH
 from coordinator.commitment.model import Worth
 from coordinator.commitment.programs.feeder_answers import Answer, AnsweringProgram
 from coordinator.commitment.programs.feeder_sketch import Sketch
-from coordinator.commitment.programs.periods import Period
+from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.feeder_bid import without_idle_outages
-from coordinator.market.offers import MarketRules, Offer, Step, build_book, tabulate
+from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at
 from gridaccord.scenario.look_ahead.outlook import Outlook
 from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
-from gridaccord.scenario.store_sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 
 _IDLE_W = 1 << 16
 """The head also supplies the losses of idle transformers."""
+_HELD_WH = 1
+"""A planned level is rounded by less than this."""
+
+
+def lone_bus(name: str, bus: str) -> DcNetwork:
+    none = np.zeros(0, dtype=np.int64)
+    return DcNetwork(name, (bus,), (), (), none, none, none, none, none, none)
 
 
 class FeederHorizon(NamedTuple):
@@ -60,6 +69,43 @@ class FeederHorizon(NamedTuple):
 
         outlook = Outlook(self.numbers, self.duration_s, period, self.sites, self.rules, **ends)
         return [*map(outlook.steering_values, stops)]
+
+    def forgone_profit(
+        self,
+        targets: Sequence[Sequence[Target]],
+        last_rows: Sequence[int],
+        terminal: Sequence[Worth],
+        ends: Mapping[str, Any],
+    ) -> float:
+        """Return how much more the stores could earn at their planned prices with other levels between the days.
+
+        `last_rows` has the place of each day's last interval. By weak duality, one plan of all days saves no more
+        with the same units running. At the seams of a part, stores may trade at their water values. Raises SolverError.
+        """
+        count = len(self.numbers)
+        bus = self.sites[0].bus
+        # The LMPs already price the feeder's grid, so each store trades any power at its own.
+        sites = [replace(site, bus=bus) for site in self.sites]
+        alone = self._replace(networks=[lone_bus(bus, bus)] * count, offers=[()] * count)
+        periods = [alone.period(number, 0) for number in self.numbers]
+        price_per_mwh = np.array([[target.price_micro_per_mwh for target in own] for own in targets]).T / MICRO
+        at_seams = ({} if ends["is_undivided"] else ends[key] for key in ("first_values", "final_values"))
+        bought, sold = (np.array([values.get(site.store.name, np.nan) for site in sites]) for values in at_seams)
+        terminal = selling_at(sold, sites, self.numbers.stop, terminal)
+
+        def least_cost(held: Sequence[int]) -> float:
+            limits = store_limits([site.store for site in sites], self.numbers)
+            for row in held:
+                level_wh = np.array([own[row].level for own in targets]) / UNITS_PER_WH
+                limits.least_wh[row] = (level_wh - _HELD_WH).clip(limits.least_wh[row], limits.most_wh[row])
+                limits.most_wh[row] = (level_wh + _HELD_WH).clip(limits.least_wh[row], limits.most_wh[row])
+            program = LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, self.rules)
+            if not held:
+                buy_first_energy(program, bought, sites, self.numbers.start)
+            program.settle_with(Spreads(price_per_mwh, price_per_mwh))
+            return program.plan().objective
+
+        return max(least_cost(last_rows) - least_cost([]), 0.0)
 
     def period(self, number: int, head_micro_per_mwh: int | None) -> Period:
         """Return an interval. If the head has a price, the parent buys and sells any power at it."""

@@ -23,7 +23,7 @@ from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
 from coordinator.commitment.programs.clearings import PlannedClearing
 from coordinator.commitment.programs.look_ahead import LookAhead, Plan
 from coordinator.commitment.programs.periods import Period, Spreads, StoreLimits
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules, Offer
 from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at, stage_cost
 from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
 from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
@@ -73,6 +73,10 @@ class MixedInterval(NamedTuple):
     prices_micro_per_mwh: Mapping[str, int]
     gap_micro: int
     """The interval's share of the most that a better plan of its day could save."""
+    leeway: Mapping[str, Sequence[Offer]]
+    """By region: how far the stores at each head could leave their plan, offered at the planned price."""
+    is_binding: bool = True
+    """If False, the units are committed once more."""
 
 
 class Excerpt(NamedTuple):
@@ -251,7 +255,8 @@ class Outlook:
     def _excess_per_interval(self) -> float | None:
         # Water values need not be unique, so the bounds of the parts could exceed that of the whole many times.
         is_one_program = self._is_optimal or (self._is_one_window and not self._guide_from)
-        return self.excess_cost() / len(self.numbers) if is_one_program else None
+        is_known = self._excerpt and self._excerpt.excess_cost is not None
+        return self.excess_cost() / len(self.numbers) if is_one_program or is_known else None
 
     def states_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
         """Return the states before, between and after each pair of days, by the number of the next interval.

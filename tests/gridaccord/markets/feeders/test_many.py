@@ -144,6 +144,72 @@ def with_a_start(case):
     }
 
 
+def over_days(lane, start, step, demand_mw):
+    """Return the town in these intervals, in which no sun shines."""
+    times = pd.date_range(f"2030-06-21 {start}", periods=len(demand_mw), freq=step, tz="UTC")
+    pd.DataFrame({"time": times, "available:roof": 0}).to_csv(lane / "series.csv", index=False)
+    return town() | {"series": pd.DataFrame({"demand:town": demand_mw}, index=times)}
+
+
+def with_lossy_batteries(lane, case, **keys):
+    battery = BATTERY | {"energy_mwh": 0.4, "efficiency": 0.81}
+    feeders = [{"case": lane, "buses": ["town"], "copies": 10}]
+    return ga.Study(case, feeders=feeders, batteries=[battery], voltage=True, **keys).simulate(workers=1)
+
+
+def with_cheap_gas(case):
+    """At 45, gas is cheaper than stored coal at 40 / 0.81. So only its start makes the batteries charge."""
+    return with_a_start(case) | {"cost_polynomials": case["cost_polynomials"].assign(c1=[40, 45])}
+
+
+def test_the_price_after_midnight_pays_for_the_energy_that_was_stored_before(lane):
+    case = with_cheap_gas(over_days(lane, "22:00", "h", [50, 50, 100.1]))
+    result = with_lossy_batteries(lane, case, commitment=True)
+    assert result.prices["town"].tolist() == pytest.approx([40, 40, 40 / 0.81], abs=0.01)
+
+
+@pytest.mark.parametrize("keys", [{}, {"part_days": 2}], ids=["whole", "parts"])
+def test_the_stated_error_covers_a_start_that_energy_from_an_earlier_day_could_save(lane, keys):
+    """Coal lacks 0.16 MW in the fourth interval. It has room only in the first, whose plan does not see that far."""
+    demand_mw = [50, 99.94, 99.94, 100.1, 50]
+    result = with_lossy_batteries(
+        lane, with_cheap_gas(over_days(lane, "12:00", "12h", demand_mw)), commitment=True, **keys
+    )
+    optimum = 12 * 40 * (sum(demand_mw) + 5 * 0.06 + 0.16 * (1 / 0.81 - 1))
+    excess = result.totals["total_cost"] - optimum
+    assert excess <= sum(result.cost_errors.values()) <= excess + 25
+
+
+@pytest.mark.heavy(keep=["whole"])
+@pytest.mark.parametrize("keys", [{}, {"part_days": 2}], ids=["whole", "parts"])
+def test_the_stated_error_covers_energy_that_is_stored_for_a_later_day_in_vain(lane, keys):
+    """A forecast without stores has gas at 120 in the last interval, but 0.06 MW from the batteries replace it."""
+    demand_mw = [50, 99.94, 99.94, 100]
+    result = with_lossy_batteries(lane, over_days(lane, "12:00", "12h", demand_mw), **keys)
+    optimum = 12 * 40 * (sum(demand_mw) + 4 * 0.06 + 0.06 * (1 / 0.81 - 1))
+    excess = result.totals["total_cost"] - optimum
+    assert excess <= sum(result.cost_errors.values()) <= excess + 10
+
+
+def test_an_answer_exports_only_what_its_true_losses_leave(lane, monkeypatch):
+    """A small change of a price moves the battery so little that the old tangents are within their tolerance."""
+    monkeypatch.setattr(feeder_plans, "_LEAST_FEEDERS", 1)
+    days = recorded(monkeypatch, FeederDay, "most_export_mw")
+    case = over_days(lane, "15:00", "h", [50, 50, 50])
+    feeders = [{"case": lane, "buses": ["town"]}]
+    ga.Study(case, feeders=feeders, batteries=[BATTERY], losses=True).simulate(workers=1)
+    day = replace(days[0])
+    for price_per_mwh in np.arange(70, 72, 0.1):
+        answer = day.answer(np.array([20, 70, price_per_mwh]))
+        for export_mw, power_w in zip(answer.export_mw, answer.power_w[:, 0], strict=True):
+            # A line with 0.5 pu loses 0.5 * flow**2, half at each end.
+            arriving_mw = power_w / 1e6
+            for demand_mw in (0.002, 0.004):
+                flow_mw = 2 * (np.sqrt(1 + arriving_mw - demand_mw) - 1)
+                arriving_mw = flow_mw - 0.25 * flow_mw**2
+            assert export_mw == pytest.approx(arriving_mw, abs=2e-6)
+
+
 @pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("losses", [False, True])
 def test_ten_feeders_save_a_start(lane, losses, monkeypatch):
