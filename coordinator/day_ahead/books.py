@@ -383,7 +383,7 @@ class SidePayments(Record):
 class SettledLine(Record):
     """The `Payment` of a resource, in micro-units."""
 
-    ADDED = 2
+    ADDED = 3
     resource: str
     day_ahead: Int128
     bought_back: Int128
@@ -392,10 +392,11 @@ class SettledLine(Record):
     reserve_cost: Int128
     missing_reserve_w: Int64 = 0
     forgone_margin: Int128 = 0
+    room: Int128 = 0
 
     @property
     def total(self) -> int:
-        return self.day_ahead + self.bought_back + self.reserve + self.reserve_charge
+        return self.day_ahead + self.bought_back + self.reserve + self.reserve_charge + self.room
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,6 +83,7 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
         if (position := positions.get(name)) is None:
             return None
         plain = Delivery(position.owner, position.power_w, position.price, position.metered_wh, *earned.get(name, ()))
+        plain = replace(plain, earned=plain.earned + position.room_micro)
         values = product_values(sites[name], position.power_w, prices) if by_value else ()
         return replace(plain, is_instructed=is_instructed, product_values=values, standby_price=standby.get(name))
 

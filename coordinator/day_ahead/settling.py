@@ -177,7 +177,14 @@ def _payments(
     missing_w = _missing_w(region, planned, interval, {name: one.available_w for name, one in scheduled.items()})
     charges_micro, parts = _charges(region, planned, interval, missing_w, refund_micro, feeders_wh)
     found = payments(
-        planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0), missing_w, charges_micro
+        planned.priced,
+        after_s,
+        interval.duration_s,
+        lambda one: price_of.get(one.name, 0),
+        missing_w,
+        charges_micro,
+        stopped={name for name, one in scheduled.items() if not (one.available_w or one.power_w)},
+        real_time_room_micro={name: one.room_micro for name, one in scheduled.items()},
     )
     if sales := planned.priced.book.feeders:
         payers = reserve_charges(region, planned, interval, feeders_wh)
@@ -273,6 +280,7 @@ def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, 
             continue
         sums[scheduled[name].owner, Reason.POSITIONS] += payment.day_ahead + payment.bought_back
         sums[scheduled[name].owner, Reason.RESERVE] += payment.reserve + payment.reserve_charge
+        sums[scheduled[name].owner, Reason.ROOM] += payment.room
     for part in parts if book.feeders else ():
         payers = reserve_charges(region, planned, interval, feeders_wh)
         shares_micro = zip(

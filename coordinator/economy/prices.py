@@ -86,9 +86,10 @@ def bus_prices(books: RegionIntervals, interval: Interval, positions: Mapping[st
 
 
 def congestion_rent(interval: Interval, rows: Collection[Position], transfer: int) -> int:
-    """Return the money that is left after all scheduled energy is paid for, in micro-units.
+    """Return the money that is left after all scheduled energy and room is paid for, in micro-units.
 
     `transfer` is the amount that the region receives from the other regions.
     """
     worth = sum(row.power_w * row.price for row in rows) * interval.duration_s
-    return max(0, transfer + -worth // (WATT_SECONDS_PER_MWH << PRICE_BITS))
+    room_micro = sum(row.room_micro for row in rows)
+    return max(0, transfer - room_micro + -worth // (WATT_SECONDS_PER_MWH << PRICE_BITS))

@@ -64,7 +64,10 @@ class Operation(NamedTuple):
 
 
 class LimitResult(NamedTuple):
-    """A limit that binds or is exceeded. `shadow_price_per_mwh` is what a wider limit would save."""
+    """A limit that binds or is exceeded. `shadow_price_per_mwh` is what a wider limit would save.
+
+    A responder's room has `terms`: the id of its terminal, and then of each failing branch, each with its factor.
+    """
 
     kind: str
     name: str
@@ -72,6 +75,7 @@ class LimitResult(NamedTuple):
     limit_w: int
     shadow_price_per_mwh: float
     overload_w: int
+    terms: tuple[tuple[str, float], ...] = ()
 
 
 class Limits(ABC):

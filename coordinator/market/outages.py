@@ -154,6 +154,10 @@ class OutageLimits(Limits):
         """Return the lines that fail."""
         return [int(self.outage[limit]), *(line for line in self.more[limit].tolist() if line >= 0)]
 
+    def factors_of(self, limit: int) -> list[int]:
+        """Return the factor of each `failing` line."""
+        return [self.factor.item(limit), *self.more_factor[limit][self.more[limit] >= 0].tolist()]
+
     def outage_name(self, limit: int, network: DcNetwork) -> str:
         """Return the id of the failing branch, or the name of the joint outage."""
         ids, present = [network.branch_ids[line] for line in self.failing(limit)], network.branch_ids
@@ -199,7 +203,13 @@ class OutageLimits(Limits):
     def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
         plain = self.without_weights()
         outcome = plain.values(flow_w), plain.bounds_w(network), plain.shadow_price, plain.violation_w
-        return limit_results(lambda row: self.name(row, network), *outcome)
+        results = limit_results(lambda row: self.name(row, network), *outcome)
+        for place, row in enumerate(np.flatnonzero(plain.shadow_price | plain.violation_w).tolist()):
+            if results[place].kind == ROOM:
+                factors = zip((self.line[row], *self.failing(row)), (_WHOLE, *self.factors_of(row)), strict=True)
+                terms = ((network.branch_ids[line], factor / _WHOLE) for line, factor in factors if factor)
+                results[place] = results[place]._replace(terms=tuple(terms))
+        return results
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
         factors, labels = OutageFactors.of(network), network.branch_labels

@@ -146,7 +146,7 @@ def side_payments(tables: Tables) -> FloatArray:
 
 @figure("extra payments", MONEY)
 def extra_payments(tables: Tables) -> FloatArray:
-    """Return what the pricing rule pays beyond price times energy, and `side_payments`."""
+    """Return what the pricing rule pays beyond price times energy, such as for room, and `side_payments`."""
     return tables.by_region(tables.extra_payment) + side_payments(tables)
 
 

@@ -50,13 +50,13 @@ const Proof = (() => {
     PARAMETERS: "asset:t topology:32 stepper:t operator:t opens_s:u8 duration:u4 gate_closure_s:u4 billing_delay_s:u4 horizon:u4 imbalance_spread:i8",
     PAYMENT: "customer:t reference:t at:u8 amount:i8 is_instalment:+u1 id:+t target:+t period_s:+u8 returns:+t",
     PERMISSION: "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4",
-    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8 supplier:+t",
+    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8 supplier:+t room_micro:+i8",
     RANGE: "leaves:[y] edges:[y,y]",
     READ: "at:u8 from:u8 until:u8",
     RECEIPT: "chain:32 height:u8 place:u4 transaction:32 code:t events:[t,y]",
     SETPOINT: "start:u8 duration:u4 run:u4 resource:t power:i8 price:i8 salt:16 reactive:+oi8",
   };
-  const REASONS = {"deficit": 1, "loss refund": 2, "side payment": 3, "share of side payments": 4, "unopened offer": 5, "positions": 6, "reserve": 7, "surplus": 8, "adjustment": 9, "deficit of parent": 10, "surplus of parent": 11};
+  const REASONS = {"deficit": 1, "loss refund": 2, "side payment": 3, "share of side payments": 4, "unopened offer": 5, "positions": 6, "reserve": 7, "surplus": 8, "adjustment": 9, "deficit of parent": 10, "surplus of parent": 11, "room": 12};
   // End of the generated part.
   const { ACCOUNT, CONTRACT, INTERVAL, INVOICE, LOST, MATCHED, PARAMETERS, POSITION, RANGE, RECEIPT, SETPOINT } = layouts;
   const REGION = "interval_region/";

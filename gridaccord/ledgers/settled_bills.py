@@ -68,6 +68,7 @@ def settled_bills(
                     continue
                 suppliers = suppliers_of(books, name, owners[name], interval.start_s, interval.start_s + 1)
                 position = Position(planned.power_w, planned.price, owners[name], supplier="".join(suppliers[-1:]))
+                position = replace(position, room_micro=planned.room_micro)
                 if owner in (position.owner, position.payer):
                     own_spread = 0 if interval in bills.suspended else spread
                     positions[name] = _billed(position, interval, own_spread, metered.get(name))

@@ -5,6 +5,7 @@ const REASONS = {
   loop_flow: ["loop flow", "#e69f00", "payment for power that other areas send through this area's lines"],
   interface_share: ["tie-line rent", "#009e73", "half of the congestion rent of the area's tie-lines"],
   links: ["links", "#cc79a7", "paid for controllable links at the area's buses"],
+  room_transfer: ["room", "#999933", "payment for the room that the area's units keep for outages in other areas"],
   positions: ["day ahead", "#8a6bbf", "what changes because energy and reserve were sold at day-ahead prices"],
   exchange: ["metered exchange", "#d55e00", "difference between metered and scheduled exchange"],
   deviation: ["deviation", "#d55e00", "energy beyond the agreed exchange, at the price of the area's border. Without any agreement, at the exporters' price"],
@@ -191,7 +192,7 @@ function showBills() {
   const hasLinks = DATA.regions.some((region) => DATA.transfers[region].links);
   const has = (reason) => DATA.regions.some((region) => Math.abs(DATA.transfers[region][reason]) >= 1e4);
   const mixedWith = [
-    ["day-ahead positions", DATA.two_stages], ["uplift", has("uplift")], ["reserve", has("reserve")], ["contracts between areas", has("shipments")],
+    ["day-ahead positions", DATA.two_stages], ["uplift", has("uplift")], ["reserve", has("reserve")], ["the room of responders", DATA.pays_room], ["contracts between areas", has("shipments")],
     ["adjustments in areas that were not coupled", DATA.intervals.some((one) => !one.coupled || one.excluded?.length)],
     ["sums that are not itemized", has("other")]].filter(([, applies]) => applies).map(([name]) => name);
   const isMixed = mixedWith.length > 0;

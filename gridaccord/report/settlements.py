@@ -24,7 +24,8 @@ def settlement_figures(table: pa.Table, regions: Sequence[str]) -> dict[str, obj
     own = table.filter(
         (pc.field("party") == pc.field("region")) & pc.field("party").isin(pa.array(regions, pa.string()))
     )
-    return {"transfers": _transfers(own, regions), "versions": _versions(own), "nettings": _nettings(table)}
+    figures = {"transfers": _transfers(own, regions), "versions": _versions(own), "nettings": _nettings(table)}
+    return {**figures, "pays_room": bool(table.filter(pc.field("reason") == "room").num_rows)}
 
 
 def _transfers(table: pa.Table, regions: Sequence[str]) -> dict[str, dict[str, int]]:

@@ -123,7 +123,7 @@ class Due(NamedTuple):
     `missing_reserve_w` has what holders could not deliver, and `uplift` what consumers pay as their day ends.
     `redispatch_payment` is for the starts and stops that differ from those of a zonal market.
     `pooled_reserve` and `pooled_uplift` are by region: what each receives from the others for its consumers. For a
-    bidding feeder, the first also has the money of its position.
+    bidding feeder, the first also has the money of its position. `room_payment` is part of `sold.reserve_payment`.
     """
 
     switching_cost: FloatArray
@@ -135,6 +135,7 @@ class Due(NamedTuple):
     pooled_reserve: FloatArray | float = 0.0
     pooled_uplift: FloatArray | float = 0.0
     sold_losses: Mapping[str, SoldLosses] = MappingProxyType({})
+    room_payment: FloatArray | float = 0.0
 
 
 class _Billed(NamedTuple):
@@ -236,6 +237,10 @@ class DayAccounts:
         for_energy = paid_per_h * timed.hours
         if day.priced:
             sold = self._sold(day, timed, paid, refunds_micro, paid_per_h, due)
+            room = np.array([paid[name].room if name in paid else 0 for name in self._place]) / MILLION
+            room *= timed.hours * SECONDS_PER_HOUR / timed.duration_s
+            sold = sold._replace(reserve_payment=sold.reserve_payment + room)
+            due = due._replace(room_payment=room[self.shares.resources] if self.shares else room)
             for_energy = sold.day_ahead_payment + sold.real_time_payment
             missing_w = {name: payment.missing_reserve_w for name, payment in paid.items() if payment.missing_reserve_w}
             due = due._replace(sold=sold, missing_reserve_w=missing_w)
@@ -372,6 +377,8 @@ class DayAccounts:
             for region, priced in day.priced.items()
         }
         parts = {name: own.parts(missing_w.get(name, {}), refunds_micro.get(name, 0)) for name, own in payers.items()}
+        offering = () if highest_w is None else zip(self._place, highest_w, power_w, strict=False)
+        stopped = {name for name, most_w, own_w in offering if round(most_w) <= 0 and not own_w}
         pooled_micro = transfers_within_grids(Pool.RESERVE, parts, network, self._region_of_site)
         for region, priced in day.priced.items():
             amounts_micro = {
@@ -384,6 +391,7 @@ class DayAccounts:
                 lambda position: price_of[position.name],
                 missing_w=missing_w.get(region, {}),
                 reserve_shares_micro=payers[region].shares_micro(amounts_micro),
+                stopped=stopped,
             )
         return paid, refunds_micro, pooled_micro
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
 
 import numpy as np
 
@@ -81,11 +82,28 @@ class Transfers:
                 moved_per_h += [self._own_loss_rents_per_h(network, cleared) for cleared in dispatches]
             per_h += moved_per_h * has_lmps
         if self._is_nodal:
+            per_h += np.array([*map(self._for_room_per_h, dispatches)])
             return _balanced(per_h * hours)
         resources = self._resources
         by_rule = self._by_rule(stack("payment") - stack("side_payment"))
         of_regions = summed_by_group(by_rule, resources.region, len(resources.regions))
         return _balanced(np.where(_is_pooled(by_rule)[:, None], of_regions, per_h * hours))
+
+    def _for_room_per_h(self, cleared: Dispatch, sold_w: Mapping[str, int] = MappingProxyType({})) -> FloatArray:
+        """Return what each region receives because the rent of room moves from failing lines to the responders.
+
+        The flows in `sold_w` replace those of the dispatch.
+        """
+        received = np.zeros(len(self._resources.regions))
+        network = cleared.solved_network
+        for limit in cleared.room:
+            lines = [network.branch_ids.index(branch) for branch, _ in limit.terms]
+            terms = zip(limit.terms, cleared.flow_w[lines], strict=True)
+            parts_w = [factor * sold_w.get(branch, flow_w) for (branch, factor), flow_w in terms]
+            rents = np.array([parts_w]) * limit.shadow_price_per_mwh / W_PER_MW
+            received -= self._in_halves(rents, [ends[lines] for ends in self._owning_ends(network)])[0]
+            received[self._region_of_bus[network.from_bus[lines[0]]]] += rents.sum()
+        return received
 
     def for_loop_flows(self, outcomes: Sequence[ClearedOutcome], hours: FloatArray) -> FloatArray:
         """Return what each region receives in some intervals, because rent moves to the lines that are full.
@@ -147,7 +165,10 @@ class Transfers:
         if sales is None or sales.flows is None:
             return [0.0] * len(self._resources.regions)
         crossings = [*self._crossings(sales.flows, cleared, cleared.lmp)]
-        amounts = {name: own.amount / MICRO for name, own in for_flows(sales, crossings, SECONDS_PER_HOUR).items()}
+        room_per_h = self._for_room_per_h(cleared, dict(sales.flows.failing_w))
+        room = zip(self._resources.regions, room_per_h.tolist(), strict=True)
+        due = for_flows(sales, crossings, SECONDS_PER_HOUR, {name: round(per_h * MICRO) for name, per_h in room})
+        amounts = {name: own.amount / MICRO for name, own in due.items()}
         # A feeder owns its tie-lines. So it gets `export * (day-ahead price - LMP)` at its head, and no half of a rent.
         worth = Counter(dict(sales.flows.worth))
         worth.subtract(worth_of_flows(crossings))

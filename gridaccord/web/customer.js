@@ -3,7 +3,7 @@
 const BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
 const CHARGE_TITLES = {
   deficit: "Share of a deficit", "loss refund": "Refund of losses", "unopened offer": "Penalty for an unopened offer",
-  positions: "Day-ahead positions", surplus: "Share of a surplus",
+  positions: "Day-ahead positions", surplus: "Share of a surplus", room: "Room for a lost unit",
   "deficit of parent": "Share of a deficit in the region above", "surplus of parent": "Share of a surplus in the region above",
 };
 const chargeTitle = (reason) => CHARGE_TITLES[reason] ?? reason[0].toUpperCase() + reason.slice(1);

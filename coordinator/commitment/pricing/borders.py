@@ -7,7 +7,7 @@ share the whole grid, so they state the injections at all their buses.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -20,13 +20,14 @@ from coordinator.commitment.rehearsal.coupling import site_position
 from coordinator.commitment.turn.reading import Checks, MessageError, blaming
 from coordinator.ledger.formats.codec import Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
-from coordinator.market.coupling.public import SHARED, TIE
+from coordinator.market.coupling.public import SHARED, TIE, ActiveFlowgate
 from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, FINE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray
 from topology.dc import PowerTransferFactors
 from topology.kron import KronReduction
+from topology.terminals import link_terminals
 
 _INJECTION_TOLERANCE_W = 2000
 """The parts of regions in the shared rows rest on rounded factors."""
@@ -143,7 +144,49 @@ def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_
         for region in () if are_own else terms.regions:
             interval.check(region, injections_w[region])
         borders.append(interval.border(np.sum([*injections_w.values()], axis=0)))
-    return tuple(borders)
+    return tuple(_with_room(border, terms, number, known) for number, border in enumerate(borders))
+
+
+def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> Border:
+    """Add the transfers for room. Each region pays a responder's region for its own part in that responder's rows.
+
+    Links are in no part. So the region of a failing link also pays for what the parts leave of a limit that binds.
+    """
+    cleared = terms.intervals[number]
+    network = terms.networks[cleared.network]
+    rehearsed = known.latest[number]
+    link_ends = {end for link in network.links for end in link_terminals(link.name)}
+
+    def region_of(gate: ActiveFlowgate) -> str:
+        if joined := rehearsed.grid.joined:
+            whole = rehearsed.grid.network
+            return joined.names[joined.of_bus[whole.from_bus[whole.branch_ids.index(gate.branch)]]]
+        return "" if gate.owner == TIE else rehearsed.public.interconnection.region_names[gate.owner]
+
+    received = Counter[str]()
+    revealed: list[tuple[float, str, int]] = []
+    for terminal, row in terms.room_rows(number):
+        price = cleared.row_prices[row]
+        gates = known.gates_of(number, network.rows[row].name)
+        lines = {gate.branch: (region_of(gate), weight) for gate, weight in gates if weight}
+        responding, _ = lines.pop(terminal, ("", 0))
+        parts_w = {region: part[number].row_w[row] for region, part in zip(terms.regions, terms.parts, strict=True)}
+        failing_links = [region for line, (region, _) in lines.items() if line in link_ends and region in parts_w]
+        if responding not in parts_w or (failing_links and not price):
+            continue
+        if failing_links:
+            parts_w[failing_links[0]] += max(0, network.rows[row].max_w - sum(parts_w.values()))
+        for region, part_w in parts_w.items():
+            received[region] += price * part_w
+            received[responding] -= price * part_w
+        owners = [responding, *(region for region, _ in lines.values())]
+        for line, (region, weight) in lines.items():
+            if owners.count(region) == 1 and region in parts_w:
+                revealed.append((abs(weight), line, round(parts_w[region] / weight)))
+    # Parts are whole watts, so the largest weight reveals a flow best.
+    failing_w = {line: flow_w for _, line, flow_w in sorted(revealed)}
+    room = tuple((region, received[region]) for region in terms.regions if received[region])
+    return replace(border, room=room, failing_w=tuple(sorted(failing_w.items())))
 
 
 class _Interval:

@@ -6,10 +6,12 @@ price, and buys it back at the real-time price. In sum, only its deviation is se
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Container, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
+from coordinator.commitment.disclosure import FACTOR_ONE
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.commitment.pricing.result import Part, Position, Priced, Terms
 from coordinator.commitment.reserves import NO_SIDES
@@ -20,6 +22,7 @@ class Payment(NamedTuple):
     """What a resource receives besides its real-time bill. `reserve_cost` is no payment: it is what it asked for.
 
     It could not deliver `missing_reserve_w` of its awards, and has thereby lost the `forgone_margin`.
+    `room` is a responder's payment for its room at day-ahead prices, less the one of real time, which it buys back.
     """
 
     day_ahead: int
@@ -29,11 +32,12 @@ class Payment(NamedTuple):
     reserve_cost: int
     missing_reserve_w: int = 0
     forgone_margin: int = 0
+    room: int = 0
 
     @property
     def revenue(self) -> int:
         """What counts against the costs of a unit."""
-        return self.day_ahead + self.bought_back + self.reserve
+        return self.day_ahead + self.bought_back + self.reserve + self.room
 
     @property
     def total(self) -> int:
@@ -113,6 +117,24 @@ def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence
     return net_micro
 
 
+def _room_rents(priced: Priced, number: int) -> tuple[Counter[str], Counter[str]]:
+    """Return the day-ahead rent of each terminal's room, and the part of it that lies above the unit's position.
+
+    Both are power times price. The rest of the rent makes up for the lower price at the terminal.
+    """
+    cleared = priced.terms.intervals[number]
+    position_at = {position.site: position for position in priced.positions}
+    rents = Counter[str]()
+    unsold = Counter[str]()
+    for terminal, row in priced.terms.room_rows(number):
+        if cleared.row_prices[row] and (position := position_at.get(terminal)):
+            weight = priced.book.factors[cleared.network][row][priced.book.sites.index(terminal)]
+            limit_w = priced.terms.networks[cleared.network].rows[row].max_w
+            rents[terminal] -= cleared.row_prices[row] * limit_w
+            unsold[terminal] -= cleared.row_prices[row] * (limit_w - weight * position.power_w[number] // FACTOR_ONE)
+    return rents, unsold
+
+
 def payments(
     priced: Priced,
     start_s: int,
@@ -120,11 +142,14 @@ def payments(
     real_time_price: Callable[[Position], int],
     missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
     reserve_shares_micro: Sequence[int] = (),
+    stopped: Container[str] = (),
+    real_time_room_micro: Mapping[str, int] = MappingProxyType({}),
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
     Real-time prices are in 2**-20 micro-units per MWh. `missing_w` has the upward and downward reserve that is not
     paid. `reserve_shares_micro` has each position's charge for reserve, as a negative amount. Without them, none pays.
+    The `stopped` resources offer no power in real time. They can pick up nothing, so they forfeit their unsold room.
     """
     terms = priced.terms
     number = start_s // priced.duration_s
@@ -138,12 +163,15 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
+    room_rents, unsold_rents = _room_rents(priced, number)
     found = {}
     for position, charge in zip(priced.positions, reserve_shares_micro or [0] * len(priced.positions), strict=True):
         if name := position.name:
             power_w = position.power_w[number]
             earned, asked = for_awards(name, (position.up_w[number], position.down_w[number]))
             not_earned, not_asked = withheld.get(name, (0, 0))
+            forfeited = unsold_rents[position.site] if name in stopped else 0
+            room_micro = amount_micro(room_rents[position.site] - forfeited, duration_s)
             found[name] = Payment(
                 amount_micro(power_w * prices[position.site][number], duration_s),
                 -amount_micro(power_w * real_time_price(position), duration_s, PRICE_BITS),
@@ -151,6 +179,7 @@ def payments(
                 charge,
                 amount_micro(asked - not_asked, duration_s),
                 sum(missing_w.get(name, ())),
-                amount_micro(not_earned - not_asked, duration_s),
+                amount_micro(not_earned - not_asked + forfeited, duration_s),
+                room_micro - real_time_room_micro.get(name, 0),
             )
     return found

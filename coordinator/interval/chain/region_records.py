@@ -135,10 +135,10 @@ class Position(Record):
     offered. `version` is 0 until the first bill, and rises with each correction. `credited` is the net amount credited
     to `payer` so far, in micro-units. `distrust_per_mille` is the penalty for a low score, that is, for unreliable
     delivery in the past. The penalty applies only if readings are missing (see `substitute_w`). This penalty and
-    `imbalance_spread` do not change once the schedule is made.
+    `imbalance_spread` do not change once the schedule is made. The owner gets `room_micro` with the first bill.
     """
 
-    ADDED: ClassVar[int] = 1
+    ADDED: ClassVar[int] = 2
     power_w: Int64
     price: Int64
     owner: str
@@ -151,6 +151,7 @@ class Position(Record):
     distrust_per_mille: Uint32 = 0
     imbalance_spread: Int64 = 0
     supplier: str = ""
+    room_micro: Int64 = 0
 
     @property
     def payer(self) -> str:

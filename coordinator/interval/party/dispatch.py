@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
+from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region_records import Resource
@@ -19,7 +20,7 @@ from coordinator.market.offers import MarketRules, StepKind, TabulatedBook, buil
 from coordinator.market.sites import price_at_sites
 from topology.arrays import FloatArray, IntArray, sums_by
 from topology.dc import DcNetwork
-from topology.grid import offering_site
+from topology.grid import offering_site, terminal_site
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +90,16 @@ def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
     return tuple(
         Scheduled(name, power_w, lmp, reactive_var=set_var.get(name))
         for name, power_w, lmp in zip(book.offer_ids, power.tolist(), price.tolist(), strict=True)
+    )
+
+
+def with_room(rows: Sequence[Scheduled], rents_exact: Mapping[str, int], duration_s: int) -> tuple[Scheduled, ...]:
+    """Return the rows with the payments for room. `rents_exact` is by terminal, in W times a fixed-point price."""
+    return tuple(
+        replace(row, room_micro=within_int64(amount_micro(rent, duration_s, PRICE_BITS)))
+        if (rent := rents_exact.get(terminal_site(row.resource)))
+        else row
+        for row in rows
     )
 
 

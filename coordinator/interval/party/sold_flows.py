@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from itertools import compress
 
 from coordinator.commitment.pricing.result import Border
 from coordinator.interval.statements.positions import Sales
 from coordinator.market.coupling.agreement import PublicOutcome
-from coordinator.market.coupling.congestion_rent import tie_shadow_prices
+from coordinator.market.coupling.congestion_rent import settle, tie_shadow_prices
 from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.rows.table import tie_loss_price
+from coordinator.market.coupling.wire import integers
 from topology.regions import Interconnection
 
 
@@ -40,6 +42,14 @@ def fits_grid(sold: Border, whole: Interconnection, in_service: Interconnection)
         and dict(sold.tie_flows_w).keys() <= {*whole.tie_ids}
         and dict(sold.link_flows_w).keys() <= {*whole.link_ids}
     )
+
+
+def sold_room_micro(sold: Border, public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> dict[str, int]:
+    """Return the transfers for room at the sold flows. A flow that the sale does not reveal counts as unchanged."""
+    sold_w = dict(sold.failing_w)
+    gates = zip(outcome.flowgates, outcome.gate_flow_w.tolist(), strict=False)
+    as_sold = replace(outcome, gate_flow_w=integers(sold_w.get(gate.branch, flow_w) for gate, flow_w in gates))
+    return {transfer.region: transfer.room for transfer in settle(public, as_sold, duration_s).transfers}
 
 
 def at_real_time_prices(

@@ -23,7 +23,7 @@ REFUND_MAX_MICRO = 2**48
 
 @dataclass(frozen=True, slots=True)
 class Sale(Record):
-    """A region's net export in the day-ahead market. `worth` includes reserves, in W x micro-units per MWh."""
+    """A region's net export in the day-ahead market. `worth` includes reserves and room, in W x micro-units per MWh."""
 
     region: str
     export_w: Int64
@@ -48,7 +48,7 @@ class Sales(Record):
             if flows is None:
                 worth = worth_of_part(terms, part, number)
             else:
-                worth = flows.worth[place][1] + worth_of_reserve(terms, part, number)
+                worth = flows.worth[place][1] + worth_of_reserve(terms, part, number) + dict(flows.room).get(region, 0)
             sales.append(Sale(region, part[number].export_w, worth))
         return Sales(digest, tuple(sales), flows)
 
@@ -83,14 +83,17 @@ class Border(NamedTuple):
     transfer: int
 
 
-def for_flows(sales: Sales, real_time: Iterable[Crossing], duration_s: int) -> dict[str, ForPositions]:
+def for_flows(
+    sales: Sales, real_time: Iterable[Crossing], duration_s: int, room_micro: Mapping[str, int]
+) -> dict[str, ForPositions]:
     """Return what each region with a sale receives in addition. The amounts sum to zero.
 
     `real_time` has the flows and angles of the day-ahead market, with the prices and the lines of real time.
+    `room_micro` has the transfers for room that the day-ahead flows would cause in real time.
     """
     bought_back = worth_of_flows(real_time)
     amounts = {sale.region: amount_micro(sale.worth - bought_back[sale.region], duration_s) for sale in sales.regions}
-    return _balanced(sales.digest, amounts)
+    return _balanced(sales.digest, {name: amount - room_micro.get(name, 0) for name, amount in amounts.items()})
 
 
 def with_refunds(

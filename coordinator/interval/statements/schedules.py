@@ -127,13 +127,15 @@ class Scheduled(Record):
     """A resource's schedule: its net injection, and the price at its bus.
 
     `reactive_var` is its injection of reactive power, if the market has chosen that within a range.
+    A responder gets `room_micro` for the interval: the shadow price of its room, times its highest power.
     """
 
-    ADDED: ClassVar[int] = 1
+    ADDED: ClassVar[int] = 2
     resource: str
     power_w: Int64
     price: Int64
     reactive_var: Int64 | None = None
+    room_micro: Int64 = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,9 @@ Other kinds of limits put further shadow prices on lines, which count like mu. A
 in a public sum of flows, are among its flowgates. The rent that a row for losses earns on a tie-line is not shared,
 because each region bears the losses of its own end. The same holds for the rows that a region states for its feeders.
 
+A responder's region pays it the rent of its room. Of that rent, -mu * factor * flow accrues on each failing line, such
+as the terminal of a unit in another region. The owners of these lines pass it on to the responder's region.
+
 Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
 
@@ -41,9 +44,17 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.coupling.agreement import PublicOutcome
-from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.public import TIE, PublicNetwork
 from coordinator.market.coupling.rows.table import tie_loss_price
-from coordinator.market.fixed_point import ANGLE_BITS, FINE_BITS, PRICE_BITS, divide_half_even, dot, multiply
+from coordinator.market.fixed_point import (
+    ANGLE_BITS,
+    FACTOR_BITS,
+    FINE_BITS,
+    PRICE_BITS,
+    divide_half_even,
+    dot,
+    multiply,
+)
 from coordinator.market.offers import MICRO
 from topology.arrays import IntArray
 
@@ -58,6 +69,7 @@ class RegionalTransfer:
     `energy` is the value of the region's exports (E in the module docstring). `loop_flow` is the compensation for loop
     flows (F). `interface_share` is the region's part of the interface fund.
     `links` is the money for power that the region sells to the owners of controllable links, or buys from them.
+    `room` is for the room that its responders keep for other regions' outages, less what others keep for its own.
     """
 
     region: str
@@ -65,11 +77,12 @@ class RegionalTransfer:
     loop_flow: int
     interface_share: int
     links: int
+    room: int = 0
 
     @property
     def total(self) -> int:
         """The sum of these amounts."""
-        return self.energy + self.loop_flow + self.interface_share + self.links
+        return self.energy + self.loop_flow + self.interface_share + self.links + self.room
 
 
 @dataclass(frozen=True)
@@ -114,7 +127,8 @@ def settle(public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> In
                 dot(tie_loss_price(gate, shadow), interconnection.tie_shift_flow_w - flow_w)
             )
     paid, receipts = _link_payments(public, outcome, money)
-    transfers = tuple(RegionalTransfer(*row) for row in zip(names, energy, loop, shares, paid, strict=True))
+    room = [money.micro(value, 2 * FACTOR_BITS + 1) for value in _room_exact(public, outcome)]
+    transfers = tuple(RegionalTransfer(*row) for row in zip(names, energy, loop, shares, paid, room, strict=True))
     fund = -sum(energy) - sum(loop)
     rounding = -(sum(transfer.total for transfer in transfers) + sum(receipts.values()))
     return InterregionalSettlement(transfers, receipts, fund, rents, rounding)
@@ -164,6 +178,26 @@ def _loop_flow_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
         for row, shadow in zip(public.sum_rows_fine[:, block], outcome.sum_price, strict=True):
             beta = beta - multiply(row, np.full(size, shadow, dtype=np.int64))
         values.append(sum(beta.at(bus) * int(angle[bus]) for bus in range(size)))
+    return values
+
+
+def _room_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
+    """Return what each region receives for the room of responders, scaled up by 2**(2 * FACTOR_BITS + 1)."""
+    interconnection = public.interconnection
+    limits = outcome.outages
+    values = [0] * interconnection.region_count
+    for row in np.flatnonzero(limits.is_room & (limits.shadow_price != 0)).tolist():
+        price = -limits.shadow_price.item(row) * limits.weight.item(row)
+        for line, factor in zip(limits.failing(row), limits.factors_of(row), strict=True):
+            gate = outcome.flowgates[line]
+            owners = [gate.owner] * 2
+            if gate.owner == TIE:
+                ends = [interconnection.tie_from[gate.line], interconnection.tie_to[gate.line]]
+                owners = interconnection.boundary_region[ends].tolist()
+            half = price * factor * outcome.gate_flow_w.item(line)
+            for owner in owners:
+                values[owner] -= half
+                values[outcome.flowgates[limits.line[row]].owner] += half
     return values
 
 

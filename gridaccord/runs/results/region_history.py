@@ -25,7 +25,7 @@ from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
-from coordinator.interval.chain.region.books import EXCHANGED_EVENT, LOSS_REFUND_EVENT, OFFER_KEY
+from coordinator.interval.chain.region.books import EXCHANGED_EVENT, LOSS_REFUND_EVENT, OFFER_KEY, ROOM_EVENT
 from coordinator.interval.chain.region.charges import BILL, Reason
 from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.feeder_accounts import MISMATCH_EVENT
@@ -172,6 +172,7 @@ class RegionHistory:
     registered: dict[str, int] = field(default_factory=dict)
     """The heights at which devices were registered after genesis."""
     loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
+    room_paid_micro: dict[Interval, int] = field(default_factory=dict)
     """The surplus of loss prices that consumers got back."""
     day_ahead: DayAheadHistory = field(default_factory=DayAheadHistory)
     snapshot_height: int = 0
@@ -208,7 +209,10 @@ class RegionHistory:
         books = RegionIntervals.of(first.view)
         self._take_offers(books)
         for interval in books.scheduled():
-            rows = tuple(Scheduled(name, one.power_w, one.price) for name, one in books.positions(interval).items())
+            rows = tuple(
+                Scheduled(name, one.power_w, one.price, room_micro=one.room_micro)
+                for name, one in books.positions(interval).items()
+            )
             spread = books.parameters.imbalance_spread
             self.schedules[interval] = ScheduleSet(Schedule(0, rows), 0, 0, first.header.time_ms, spread)
         self.recovered_micro += balance(first.view, NEUTRAL.decode(), books.parameters.asset) - books.total_owed()
@@ -371,6 +375,15 @@ class RegionHistory:
             received_micro[ELECTRICITY] -= refunded_micro
         return with_transfers(self.day_ahead.days[day].lines or (), received_micro)
 
+    def room_payments_micro(self, interval: Interval) -> Counter[str]:
+        """Return what each responder gets for its room, in both stages."""
+        signed = self.schedules.get(interval)
+        paid = Counter(
+            {row.resource: row.room_micro for row in signed.schedule.rows if row.room_micro} if signed else {}
+        )
+        paid.update({line.resource: line.room for line in self.day_ahead.settled.get(interval, ()) if line.room})
+        return paid
+
     def settled_positions(self, interval: Interval) -> list[SettledLine]:
         """Return the lines of an interval's positions, after the transfers between regions for reserve."""
         lines = self.day_ahead.settled.get(interval, [])
@@ -441,11 +454,13 @@ class RegionHistory:
                 self.recovered_micro += refund.amount
             elif event.kind == POOLED_EVENT:
                 self._add_pooled(Pooled.decode(event.payload))
-            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT, ADJUSTED_EVENT):
+            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT, ADJUSTED_EVENT, ROOM_EVENT):
                 paid = Paid.decode(event.payload)
                 self.recovered_micro += paid.amount
                 if event.kind == UNOPENED_EVENT:
                     self.unopened.add(paid.interval)
+                if event.kind == ROOM_EVENT:
+                    self.room_paid_micro[paid.interval] = -paid.amount
                 if event.kind == ADJUSTED_EVENT:
                     self.adjustments_micro[paid.interval] -= paid.amount
                 if event.kind == RECOVERED_EVENT:
@@ -528,7 +543,7 @@ def _since[Value](by_interval: Mapping[Interval, Value], from_s: int) -> dict[In
 
 
 def _shared_schedule(row: Scheduled) -> Scheduled:
-    return Scheduled(_shared(row.resource), row.power_w, _shared(row.price), row.reactive_var)
+    return Scheduled(_shared(row.resource), row.power_w, _shared(row.price), row.reactive_var, row.room_micro)
 
 
 def _shared_energy(row: Metered) -> Metered:

@@ -106,13 +106,20 @@ class ScheduledTables:
         side_payment = self._side_payments(withdrawn_mwh)
         loss_refund = self._loss_refunds(withdrawn_mwh)
         for_energy = np.nan_to_num(lmp) * scheduled_mw * hours
+        for_room = self._room_payments()
         self.tables = replace(
             offered,
             lmp=lmp,
             electric_share=self.electric_shares(network),
             cost=offered.cost + switching_cost + self._store_costs(),
             switching_cost=switching_cost,
-            payment=for_energy + self._position_payments() + side_payment + loss_refund + self._adjustments(),
+            payment=for_energy
+            + self._position_payments()
+            + side_payment
+            + loss_refund
+            + self._adjustments()
+            + for_room,
+            extra_payment=for_room,
             side_payment=side_payment,
             loss_refund=loss_refund,
             stored_value=self._stored_values(run, network, costs),
@@ -236,7 +243,15 @@ class ScheduledTables:
         for row, interval, region in self._schedules():
             for line in region.settled_positions(interval):
                 if (place := self.column.get((region.name, line.resource))) is not None:
-                    payment[row, place] = (line.total if with_reserve else line.day_ahead + line.bought_back) / MICRO
+                    amount = line.total - line.room if with_reserve else line.day_ahead + line.bought_back
+                    payment[row, place] = amount / MICRO
+        return payment
+
+    def _room_payments(self) -> FloatArray:
+        payment = self.zeros()
+        for row, interval, region in self._schedules():
+            for name, amount in region.room_payments_micro(interval).items():
+                payment[row, self.column[region.name, name]] = amount / MICRO
         return payment
 
     def _adjustments(self) -> FloatArray:

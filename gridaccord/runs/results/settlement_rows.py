@@ -23,7 +23,7 @@ from gridaccord_base.grouping import grouped
 from topology.units import W_PER_MW
 
 INTERCONNECTION, NETTING, NEUTRAL, ROUNDING = "interconnection", "netting", "neutral", "rounding"
-OF_TRANSFER = ("energy", "loop_flow", "interface_share", "links", "positions")
+OF_TRANSFER = ("energy", "loop_flow", "interface_share", "links", "room_transfer", "positions")
 """The reasons of a region's transfer, which is version 0 of an interval's settlement."""
 FOR_DEVIATIONS = ("deviation", "deviation_rent")
 POSTED = (*FOR_DEVIATIONS, "losses", "uplift", "reserve")
@@ -132,7 +132,7 @@ def _transfer_rows(interval: Interval, found: InterregionalSettlement, agreement
             "loop_flow": item.loop_flow,
             "interface_share": item.interface_share,
             "links": item.links,
-        }
+        } | ({"room_transfer": item.room} if item.room else {})
         for reason, amount in reasons.items():
             yield _transfer_row(interval, reason, item.region, item.region, amount)
     if agreement.known is not None:
@@ -161,9 +161,10 @@ def _leg_rows(netting: Netting, hub: str) -> Iterator[Row]:
 
 
 def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:
-    """Yield a row with each owner's total credit, by the latest version of each bill, and one for its positions."""
-    day_ahead = {line.resource: line.total for line in region.settled_positions(interval)}
-    for reason, amounts in (("bills", credits(region, interval)), ("day_ahead", day_ahead)):
+    """Yield a row with each owner's total credit, by the latest version of each bill, and for positions and room."""
+    day_ahead = {line.resource: line.total - line.room for line in region.settled_positions(interval)}
+    room = region.room_payments_micro(interval) if region.bills_of(interval) else {}
+    for reason, amounts in (("bills", credits(region, interval)), ("day_ahead", day_ahead), ("room", room)):
         by_owner = grouped((region.resources[name].owner, amount) for name, amount in amounts.items())
         for owner, own in sorted(by_owner.items()):
             # A feeder pays this money on to its own owners, so a sum of all bills must not have it.

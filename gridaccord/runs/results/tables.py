@@ -268,10 +268,10 @@ SETTLEMENTS = Table(
             "reason",
             _TEXT,
             "",
-            "why the amount is due: energy, loop_flow, interface_share, links, positions, rounding, deviation,"
-            " deviation_rent, losses, uplift, reserve, shipments, exchange, bills, day_ahead, or feeder for both of"
-            " these to a bidding feeder. If the reason ends in _leg, the row is one payment of a netting between"
-            " regions. owed is what the nettings have yet to pay at the end",
+            "why the amount is due: energy, loop_flow, interface_share, links, room_transfer, positions, rounding,"
+            " deviation, deviation_rent, losses, uplift, reserve, shipments, exchange, room, bills, day_ahead, or"
+            " feeder for both of these to a bidding feeder. If the reason ends in _leg, the row is one payment of a"
+            " netting between regions. owed is what the nettings have yet to pay at the end",
         ),
         Column("party", _TEXT, "", "region or owner that receives the amount"),
         Column("region", _TEXT, "", "region or group on whose chain the money moves; hub for the hub's own accounts"),

@@ -233,7 +233,8 @@ def test_results_show_room_without_its_weight():
     found = coupled(checked_session(market), market, {"gas": 1})
     (limit,) = limits_of(found.problem.network, found.clearing)
     assert limit.name == "room of unit gas after the outage of unit-coal"
-    assert limit[2:] == pytest.approx((200 * MW, 200 * MW, 60, 0), abs=1e-3, rel=1e-6)
+    assert limit[2:6] == pytest.approx((200 * MW, 200 * MW, 60, 0), abs=1e-3, rel=1e-6)
+    assert dict(limit.terms) == pytest.approx({"unit-gas:terminal": 1, "unit-coal:terminal": 1})
 
 
 def test_the_certificate_refuses_a_clearing_for_other_shares():

@@ -100,6 +100,7 @@ _FIRST_NOTED_VERSION = 3
 _FIRST_GATE_KEY = b"version_%d"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
+ROOM_EVENT = "room_paid"
 CONNECTION_LIMITS, LIMIT_RULES_KEY, LIMITS_KEY, LIMITS_EVENT = "connection_limits", b"limit_rules", b"limits/", "limits"
 LAST_GATE = "last_gate_s"
 """A parameter of the chains of a run: the start of its last interval."""

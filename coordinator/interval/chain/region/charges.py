@@ -54,6 +54,7 @@ class Reason(IntEnum):
     ADJUSTMENT = 9
     DEFICIT_OF_PARENT = 10
     SURPLUS_OF_PARENT = 11
+    ROOM = 12
 
     @property
     def text(self) -> str:

@@ -76,6 +76,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    if any(row.room_micro for row in schedule.rows) and not Rule.PICKUP.applies(books.context.view):
+        raise DecodeError("this protocol version pays for no room")
     state_gap(books, topic, schedule)
     note_silent(books, interval)
     note_suspension(books, topic, schedule)
@@ -105,7 +107,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         assert offer is not None, "the schedule has the resources with offers"
         distrust = scores.distrust_per_mille(offer.owner, row.resource)
         agreed = (row.power_w, row.price, offer.owner, offer.curve.highest_w)
-        position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread)
+        position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread, room_micro=row.room_micro)
         books.records.put(SCHEDULE_KEY + prefix + row.resource.encode(), position.encode())
         books.records.delete(OFFER_KEY + prefix + row.resource.encode())
     assign_suppliers(books, interval)
@@ -163,7 +165,7 @@ def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Sc
     expected = {*books.unoffered(interval)} if rows else ()
     for row in rows:
         resource = books.resource(row.resource)
-        if resource is None or row.resource not in expected or row.power_w:
+        if resource is None or row.resource not in expected or row.power_w or row.room_micro:
             raise Rejected("malformed", f"{row.resource[:60]!r} is not a resource without an offer and without power")
         position = Position(0, row.price, resource.owner, imbalance_spread=spread)
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), position.encode())

@@ -403,7 +403,7 @@ def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: I
     """Return the payments of transmission rights. Together they get at most the region's congestion rent."""
     plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
     charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
-    received = plan.transfer - region.for_positions_micro(interval)
+    received = plan.transfer - region.for_positions_micro(interval) - sum(row.room_micro for row in plan.rows)
     rent = min(wanted, max(0, received + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
     if region.schedules[interval].suspension is not None:
         rent = 0

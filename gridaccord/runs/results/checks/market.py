@@ -276,6 +276,9 @@ class MarketChecks:
                 self._acceptance(outcome.interval, region, row, optimum, grain, miss_w)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part), miss_w)
+            self.lines.check_room(
+                outcome.interval, part.network, part.outages, (row for *_, row in _rows(part, outcome))
+            )
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
         if part.losses is not None:
             self._losses(part, part.losses, outcome.interval)

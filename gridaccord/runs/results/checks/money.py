@@ -39,6 +39,7 @@ from gridaccord.runs.results.checks.region_money import MICRO_UNITS, WH, RegionM
 from gridaccord.runs.results.checks.sheet_rules import CENT_MICRO
 from gridaccord.runs.results.checks.transfer_rules import (
     borders,
+    room_transfers_micro,
     rounding_micro,
     transfers_micro,
     worth_in_real_time,
@@ -148,7 +149,9 @@ class MoneyChecks(RegionMoneyChecks):
                 number = (interval.start_s - result.day.start_s) // result.terms.duration_s
                 if sold := result.terms.borders:
                     bought_back = worth_in_real_time(public, agreement.outcome, ended.ties_out, sold[number])
-                    more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back)
+                    sold_w = dict(sold[number].failing_w)
+                    room = room_transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s, sold_w)
+                    more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back, room)
                     due |= {name: regions[name] + amount for name, amount in more.items()}
                 else:
                     at_borders = borders(public, agreement.outcome, ended.ties_out)

@@ -61,6 +61,9 @@ class RegionMoneyChecks:
     def check_region(self, chain: ChainFile, region: RegionHistory) -> None:
         self.check_bills(region)
         for bill in (bill for bill in region.bills if bill.version == 1):
+            room_micro = sum(row.room_micro for row in region.schedules[bill.interval].schedule.rows)
+            if miss := room_micro - region.room_paid_micro.get(bill.interval, 0):
+                self.paid.add_deviation(abs(miss), bill.interval, region.name, "room of responders")
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
                 billed_wh = {row.resource: row.energy_wh for row in bill.rows}
                 due = _loss_surplus_micro(region, bill.interval, losses)

@@ -8,7 +8,7 @@ fractions. They round each amount once, half to even, like Python's `round`.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import permutations
@@ -80,7 +80,36 @@ def transfers_micro(
         amount = _micro(end.sign * lmp * int(outcome.link_w[end.link]), duration_s)
         regions[grid.region_names[end.region]] -= amount
         owners[grid.link_owners[end.link] or f"link {grid.link_ids[end.link]}"] += amount
+    regions.update(room_transfers_micro(public, outcome, ties_out, duration_s, {}))
     return regions, owners
+
+
+def room_transfers_micro(
+    public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int, sold_w: Mapping[str, int]
+) -> dict[str, int]:
+    """Return what each region receives for room: shadow price * the power that responders would pick up for others.
+
+    The flows in `sold_w` replace those of the outcome.
+    """
+    grid = public.interconnection
+    ends_of = {tie.name: [tie.near, tie.far] for tie in ties_in_service(public, outcome, ties_out)}
+    limits = outcome.outages
+    worth = dict.fromkeys(grid.region_names, Fraction())
+    for row, weight in enumerate(limits.weight.tolist()):
+        price = Fraction(-weight * limits.shadow_price.item(row), _FACTORS_PER_ONE)
+        lines = (limits.outage.item(row), *limits.more[row].tolist())
+        factors = (limits.factor.item(row), *limits.more_factor[row].tolist())
+        for line, factor in zip(lines, factors, strict=True) if price and weight != _FACTORS_PER_ONE else ():
+            if line >= 0:
+                gate = outcome.flowgates[line]
+                rent = (
+                    price * Fraction(factor, _FACTORS_PER_ONE) * sold_w.get(gate.branch, outcome.gate_flow_w.item(line))
+                )
+                payers = grid.boundary_region[ends_of[tie_name(gate.branch)]] if gate.owner == TIE else [gate.owner]
+                worth[grid.region_names[outcome.flowgates[limits.line[row]].owner]] += rent
+                for payer in payers:
+                    worth[grid.region_names[payer]] -= rent / len(payers)
+    return {region: _micro(own, duration_s) for region, own in worth.items()}
 
 
 def worth_in_real_time(

@@ -19,6 +19,7 @@ from gridaccord.runs.results.checks.day_ahead.market_rules import (
     awards_of_feeder_micro,
     electric_demands_w,
     given_refunds_micro,
+    is_room_transfer_due,
     lines_micro,
     reserve_before_v6,
     reserve_bills_before_v10_micro,
@@ -36,7 +37,7 @@ from gridaccord.runs.results.production import RunCase
 from gridaccord.runs.results.region_history import RegionHistory
 from topology.grid import feeder_resource, offering_site
 
-_NOTHING = (0,) * 7
+_NOTHING = (0,) * 8
 
 
 class PositionChecks:
@@ -152,6 +153,9 @@ class PositionChecks:
             resource = region.resources.get(one.name)
             is_there = resource is not None and offering_site(one.name, resource.bus, sites) == one.site
             expect(is_there, one.name, f"it is not connected at {one.site}")
+        for number in range(0 if region.feeder_gaps.parent else len(priced.terms.borders)):
+            if not is_room_transfer_due(priced, number):
+                expect(False, "room", f"its transfer in interval {number + 1} does not follow from the rows")
         return not problem
 
     def _payments(self, region: RegionHistory, interval: Interval, day: PlannedDay, priced: Priced) -> None:
@@ -164,7 +168,8 @@ class PositionChecks:
             rows = {row.resource: row for row in (*schedule.rows, *schedule.unoffered)}
             refund_micro = schedule.for_positions.refund if schedule.for_positions else 0
             missing_w, charges_micro = self._reserve(region, interval, day, priced, refund_micro)
-            due = lines_micro(priced, number, interval.duration_s, rows, missing_w, charges_micro)
+            offering = {name for name, offer in region.offers.get(interval, {}).items() if offer.highest_w}
+            due = lines_micro(priced, number, interval.duration_s, rows, missing_w, charges_micro, offering)
             for name, awards in _awards_of_feeders_micro(region, priced, number, interval).items():
                 earned_micro = sum(worth - withheld for worth, withheld in awards.values())
                 due = {**due, name: (*due[name][:2], earned_micro, *due[name][3:])} if name in due else due

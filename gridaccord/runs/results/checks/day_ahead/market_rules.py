@@ -5,7 +5,7 @@ To keep the verification independent, this module reuses none of the validators'
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from fractions import Fraction
 from itertools import accumulate, pairwise
 
@@ -18,7 +18,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
-from topology.grid import ELECTRICITY
+from topology.grid import ELECTRICITY, TERMINAL
 
 AWARD_ROUNDING_W = 200
 
@@ -200,6 +200,33 @@ def _divided(amount: int, weights: Sequence[int]) -> list[int]:
     return [amount * high // total - amount * low // total for low, high in pairwise(accumulate(weights, initial=0))]
 
 
+def _room_rows(priced: Priced, number: int) -> Iterator[tuple[str, int, int, int]]:
+    """Yield the responder's terminal, the place, the positive price and the limit of each priced row for room."""
+    cleared = priced.terms.intervals[number]
+    rows = zip(priced.terms.networks[cleared.network].rows, cleared.row_prices, strict=True)
+    for place, (bounds, price) in enumerate(rows):
+        line = bounds.name.removeprefix("branch/").partition("/outage/")[0]
+        if price and line.endswith(TERMINAL):
+            yield line, place, -price, bounds.max_w
+
+
+def is_room_transfer_due(priced: Priced, number: int) -> bool:
+    """Return whether a region gets the other regions' parts in its own rows for room, and pays for its part in theirs.
+
+    The rest of a limit belongs to a link, whose region the result does not name.
+    """
+    terms = priced.terms
+    own = terms.parts[terms.regions.index(priced.book.region)][number]
+    room = dict(terms.borders[number].room)
+    due = 0
+    of_links = 0
+    for terminal, place, price, limit_w in _room_rows(priced, number):
+        total_w = sum(part[number].row_w[place] for part in terms.parts)
+        due += price * (total_w * (terminal in priced.book.sites) - own.row_w[place])
+        of_links += price * max(0, limit_w - total_w)
+    return not sum(room.values()) and abs(room.get(priced.book.region, 0) - due) <= of_links
+
+
 def lines_micro(
     priced: Priced,
     number: int,
@@ -207,8 +234,13 @@ def lines_micro(
     scheduled: Mapping[str, Scheduled],
     missing_w: Mapping[str, tuple[int, int]],
     charges_micro: Sequence[int],
+    offering: Container[str],
 ) -> Mapping[str, tuple[int, ...]]:
-    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`."""
+    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`.
+
+    A responder that is neither `offering` power nor scheduled loses the rent of the room above its position.
+    """
+    room_rows = [*_room_rows(priced, number)]
     terms, price_at, found = priced.terms, dict(priced.prices), {}
     products = dict(zip(terms.products, terms.intervals[number].reserve_prices, strict=True))
     holders = {one.name: one for one in priced.book.reserves.holders}
@@ -225,6 +257,13 @@ def lines_micro(
         power_w = one.power_w[number]
         lacks_w = missing_w.get(one.name, (0, 0))
         lost, saved = worth(one.name, lacks_w)
+        room = 0
+        for _, place, price, limit_w in (row for row in room_rows if row[0] == one.site):
+            weight = priced.book.factors[terms.intervals[number].network][place][priced.book.sites.index(one.site)]
+            paid_w = limit_w if one.name in offering or scheduled[one.name].power_w else weight * power_w // 2**30
+            room += price * paid_w
+            lost += price * (limit_w - paid_w)
+        room_micro = _micro(room, duration_s) - scheduled[one.name].room_micro
         worths = (
             power_w * price_at[one.site][number],
             Fraction(-power_w * scheduled[one.name].price, PRICES_PER_MICRO),
@@ -232,22 +271,24 @@ def lines_micro(
             lost - saved,
         )
         sold, bought_back, reserve, cost, forgone = (_micro(amount, duration_s) for amount in worths)
-        found[one.name] = (sold, bought_back, reserve, charge, cost, sum(lacks_w), forgone)
+        found[one.name] = (sold, bought_back, reserve, charge, cost, sum(lacks_w), forgone, room_micro)
     return found
 
 
 def transfers_for_positions(
-    terms: Terms, number: int, duration_s: int, bought_back: Mapping[str, int]
+    terms: Terms, number: int, duration_s: int, bought_back: Mapping[str, int], room_micro: Mapping[str, int]
 ) -> dict[str, int]:
     """Return what each region with a sale receives besides its transfer of real time.
 
     `bought_back` is the worth of the day-ahead flows at the prices of real time, in W times price.
+    `room_micro` has the transfers for room at these flows and prices.
     """
     due = {}
     for (region, for_flows), part in zip(terms.borders[number].worth, terms.parts, strict=True):
         held = zip(terms.intervals[number].reserve_prices, part[number].held_w, strict=True)
         for_reserve = sum(price * held_w for price, held_w in held) - _owed_for_reserve(terms, region, number)
-        due[region] = _micro(for_flows + for_reserve - bought_back[region], duration_s)
+        for_room = dict(terms.borders[number].room).get(region, 0)
+        due[region] = _micro(for_flows + for_reserve + for_room - bought_back[region], duration_s) - room_micro[region]
     left = -sum(due.values())
     return {
         region: amount + (left + len(due) - 1 - place) // len(due) for place, (region, amount) in enumerate(due.items())

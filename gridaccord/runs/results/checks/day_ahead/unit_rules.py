@@ -197,7 +197,7 @@ def _operation(
             Fraction(row.price, PRICES_PER_MICRO),
             metered_wh[interval, unit.name],
             _cost_per_h(output, row.power_w, is_endless=is_priced) if ran[number] and output else 0,
-            sum(line.day_ahead + line.bought_back + line.reserve - line.reserve_cost for line in lines),
+            row.room_micro + sum(line.total - line.reserve_charge - line.reserve_cost for line in lines),
             sum(line.forgone_margin for line in lines),
         )
     return billed, ran

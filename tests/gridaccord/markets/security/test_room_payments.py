@@ -1,0 +1,113 @@
+"""Responders get the rent of their room, and the region of a failing unit pays for it."""
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.markets.support.secured_cases import LINES, written
+from tests.gridaccord.markets.support.unit_outages import RIGID, STAGES
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+SMALL = {"organizations": 1, "devices": {"meters": 8, "flexible_share": 0}}
+UNITS = "id,bus,min_mw,max_mw,pickup_share\n"
+TOWN = {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,500",
+    "branches": LINES + "line,north,south,0,0.1,3000,3000",
+    "units": UNITS + "hydro,north,0,450,1\ncoal,south,0,200,0\ngas,south,0,400,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,30\ncoal,0,20\ngas,0,60",
+}
+"""Only hydro picks up, so hydro and coal together may make 450 MW. Gas makes the rest, and sets the LMP of 60.
+
+Room costs 60 - 30, so hydro and coal get 30 per MWh. Hydro also gets 30 * 450 for its room. Coal earns 10 * 200.
+"""
+ONE_REGION = TOWN | {"buses": TOWN["buses"].replace("hills", "coast")}
+LINKED = TOWN | {
+    "buses": TOWN["buses"] + "\nisle,coast,0",
+    "units": TOWN["units"].replace("coal,south", "coal,isle"),
+    "links": "id,from_bus,to_bus,min_mw,max_mw\nhvdc,isle,south,0,400",
+}
+"""The link is lost instead of coal."""
+SHORT = TOWN | {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,150",
+    "units": UNITS + "hydro,north,0,100,1\ncoal,south,0,200,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,30\ncoal,0,20",
+}
+"""Hydro can replace 100 of coal's 150 MW, so room has its penalty of 2,500."""
+CASES = {
+    "one region": (ONE_REGION, "unit-coal", [13_500, 2000, 0]),
+    "two regions": (TOWN, "unit-coal", [13_500, 2000, 0]),
+    "link": (LINKED, "link-hvdc", [13_500, 2000, 0]),
+    "missing room": (SHORT, "unit-coal", [2500 * 100, 0, 2500 * 50]),
+}
+"""Each case has its outage, the profits of hydro and coal, and the rent of the operators."""
+MONEY = ["consumer_payments", "unit_profits", "extra_payments", "congestion_rent", "operator_deficit"]
+
+
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+@pytest.mark.parametrize("case", CASES)
+def test_a_responder_earns_the_rent_of_its_room(tmp_path, case, stages):
+    tables, outage, (hydro, coal, rent) = CASES[case]
+    result = ga.Study(written(tmp_path / "case", tables), security=outage, **RIGID, **stages).simulate()
+    assert result.profits.iloc[0][["hydro", "coal"]].tolist() == pytest.approx([hydro, coal], abs=0.1)
+    assert result.totals["extra_payments"] == pytest.approx(hydro, abs=0.1)
+    assert result.totals["congestion_rent"] == pytest.approx(rent, abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
+
+
+def hours(column, value):
+    return f"time,{column}\n2030-01-01T00:00Z,{value}\n2030-01-01T01:00Z,{value}"
+
+
+def on_both(folder, tables, **keys):
+    """Return the result of a study, after checking that a verified run has the same money."""
+    study = ga.Study(written(folder / "case", tables), **SMALL, **keys)
+    run = study.run(output=folder / "run", in_process=True)
+    assert run.verified, [*map(str, run.verification.failures)]
+    result = study.simulate()
+    on_chains = [run.totals[f"{name}_eur"] for name in MONEY]
+    assert on_chains == pytest.approx([result.totals[name] for name in MONEY], abs=0.1)
+    settlements = run.tables["settlements"].to_pandas()
+    for_room = result.totals["extra_payments"] - result.totals.get("side_payments", 0)
+    assert settlements[settlements.reason == "room"].amount_eur.sum() == pytest.approx(for_room, abs=0.1)
+    return result
+
+
+@pytest.mark.heavy(keep=["two regions-{}", "two regions-{'day_ahead': True}"])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+@pytest.mark.parametrize("case", CASES)
+def test_chains_pay_as_a_study_does(tmp_path, case, stages):
+    tables, outage, (hydro, *_) = CASES[case]
+    result = on_both(tmp_path, tables, security=outage, **stages)
+    assert result.profits["hydro"].tolist() == pytest.approx([hydro], abs=0.1)
+
+
+def test_a_change_in_real_time_leaves_no_region_a_deficit(tmp_path):
+    """Hydro replaces 50 MW of coal, both at 30. The coast imports them at 60, and gets back 30 for the room."""
+    tables = TOWN | {"series": hours("available:coal", 200), "actual": hours("available:coal", 150)}
+    result = on_both(tmp_path, tables, security="unit-coal", day_ahead=True)
+    assert result.profits.iloc[0][["hydro", "coal"]].tolist() == pytest.approx([13_500, 1500], abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
+    assert result.totals["congestion_rent"] == pytest.approx(0, abs=0.1)
+
+
+def test_a_responder_that_fails_forfeits_the_room_above_its_position(tmp_path):
+    """Hydro has sold its power at 30, and keeps 30 on each of these MW for its room. It buys them back at 60."""
+    tables = TOWN | {
+        "units": TOWN["units"] + "\noil,south,0,900,0.001",
+        "cost_polynomials": TOWN["cost_polynomials"] + "\noil,0,90",
+        "series": hours("available:hydro", 450),
+        "actual": hours("available:hydro", 0),
+    }
+    result = on_both(tmp_path, tables, security="unit-coal", day_ahead=True)
+    sold_mw = 450 - 200 / 1.001
+    assert result.positions["hydro"].tolist() == pytest.approx([sold_mw] * 2, abs=0.01)
+    assert result.reserve_payments["hydro"].tolist() == pytest.approx([30 * sold_mw] * 2, abs=0.1)
+    assert result.profits["hydro"].tolist() == pytest.approx([0, 0], abs=0.1)
+
+
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
+def test_the_rent_of_room_counts_against_uplift(tmp_path, stage):
+    """Hydro has a fixed cost of 14,000 an hour, and its room earns 13,500."""
+    costs = {"cost_polynomials": TOWN["cost_polynomials"].replace("hydro,0", "hydro,14000")}
+    units = {"units": TOWN["units"].replace("north,0,450", "north,10,450").replace("south,0,400", "south,0,100")}
+    result = on_both(tmp_path, TOWN | costs | units, security="unit-coal", **{stage: True})
+    assert result.totals["side_payments"] == pytest.approx(500, abs=0.1)
