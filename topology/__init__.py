@@ -37,6 +37,7 @@ graphs        a grid as a networkx graph, and the edits of such a graph
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 chain_outages  chooses the lost units, links and plants that chains secure
 bidding_feeders  splits off the regions that hang on one bus, and bid there as one resource
+feeder_outages  states how much power the outages inside bidding feeders can take from the grid above
 case_archive  saves a case as it is in memory, for a run that must not read its files again
 case_files    the files of a case, and the user's choice of regions
 region_files  saves and reads the regions: one shared public file, and a private file for each region

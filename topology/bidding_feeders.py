@@ -23,7 +23,7 @@ from topology.errors import GridError
 from topology.regions import check_feeders
 
 KEY = "bid_in_parent"
-_LEAVE_OUT = f"leave the region out of `{KEY}`"
+LEAVE_OUT = f"leave the region out of `{KEY}`"
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ def bidding_feeders(
         raise _not_on_one_bus(network, region_of_bus, name, buses)
     check_feeders(network, region_of_bus)
     for region, element, problem in _crossings(network, region_of_bus, feeders):
-        raise GridError(network.name, f"{KEY}: region {region}", f"{element} {problem}", _LEAVE_OUT)
+        raise GridError(network.name, f"{KEY}: region {region}", f"{element} {problem}", LEAVE_OUT)
     return tuple(feeders)
 
 
@@ -95,7 +95,7 @@ def _matching(network: DcNetwork, regions: Sequence[str], names: Iterable[str]) 
 def _not_on_one_bus(network: DcNetwork, region_of_bus: Sequence[str], name: str, buses: Iterable[int]) -> GridError:
     ends = [f"{network.bus_ids[bus]} of region {region_of_bus[bus]}" for bus in sorted(buses)]
     problem = f"its tie-lines end at the buses {some_of(ends)}" if ends else "no tie-line joins it to a parent"
-    remedy = f"also name the regions that hang on it, or {_LEAVE_OUT}" if ends else _LEAVE_OUT
+    remedy = f"also name the regions that hang on it, or {LEAVE_OUT}" if ends else LEAVE_OUT
     return GridError(network.name, f"{KEY}: region {name}", f"it must hang on one bus, but {problem}", remedy)
 
 
@@ -115,7 +115,7 @@ def _branch_owners(network: DcNetwork, region_of_bus: Sequence[str], feeders: Se
         else:
             place = f"{KEY}: region {near if near in head_of else far}"
             problem = f"{network.branch_labels[branch]} joins it to a second bus"
-            raise GridError(network.name, place, problem, f"keep that branch out of service, or {_LEAVE_OUT}")
+            raise GridError(network.name, place, problem, f"keep that branch out of service, or {LEAVE_OUT}")
     return owners
 
 

@@ -413,13 +413,6 @@ OUTAGE_CUTS_OFF_DEMAND = Code(
     "only a second line keeps that demand supplied",
     is_note=True,
 )
-OUTAGE_IN_FEEDER = Code(
-    "outage-in-feeder",
-    Kind.EVENT,
-    "the market keeps no room for the loss of supply in a bidding feeder, but the security check covers it",
-    "if the check finds harm, take that feeder out of `bid_in_parent`",
-    is_note=True,
-)
 N_1_ONLY_BRANCHES = Code(
     "n-1-only-branches",
     Kind.EVENT,

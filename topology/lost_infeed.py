@@ -134,7 +134,7 @@ def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
         real = [branch for branch in joint.choices[0] if branch not in terminals]
         cut_off, is_supplied = _cut_off_ends(network, joint, real, demand_w)
         counts = len(real) < len(joint.choices[0]) or joint.name in named or not is_supplied[plants].all()
-        is_secured = cut_off and counts and joint.name not in grid.unsecured
+        is_secured = cut_off and counts and joint.name not in grid.unsecured and joint.name not in grid.stated_outages
         return JointOutage(joint.name, joint.choices[:1], cut_off) if is_secured else None
 
     joints = (secured(joint) or joint for joint in network.joint_outages)

@@ -45,14 +45,14 @@ Values = Mapping[Key, float]
 class Quantity(NamedTuple):
     """The kind of element that has a quantity, and the valid values. A switch is either 0 or 1."""
 
-    owner: Literal["bus", "unit", "branch", "link", "converter", "store", "interval", "feeder", "content"]
+    owner: Literal["bus", "unit", "branch", "link", "converter", "store", "interval", "feeder", "content", "terminal"]
     lowest: float = -math.inf
     highest: float = math.inf
     is_switch: bool = False
 
     @property
     def changes_network(self) -> bool:
-        return self.owner in ("branch", "link", "converter", "feeder")
+        return self.owner in ("branch", "link", "converter", "feeder", "terminal")
 
 
 COSTS = ("fixed_cost", "marginal_cost", "quadratic_cost")
@@ -76,6 +76,8 @@ FIXED_CO2 = "co2_t_per_h"
 """The part of a unit's emission that does not depend on its power. The unit emits this part only while it runs."""
 DEPLETION = "cost of depletion"
 """The cost of each MWh by which the level of a store falls. No file has this series (see `Emissions.priced_values`)."""
+STATED_LOSS = "stated loss"
+"""The fixed flow of a terminal. No file has this series (see `topology.feeder_outages`)."""
 QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("demand", REACTIVE_DEMAND), Quantity("bus")),
     **dict.fromkeys(("available", "must_take", *COSTS, CO2, FIXED_CO2, UNIT_MVAR), Quantity("unit")),
@@ -91,6 +93,7 @@ QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("charge_efficiency", "discharge_efficiency", "loss_per_h"), Quantity("store", 0, 1)),
     **dict.fromkeys(("inflow_mw", *STORE_PRICES, STORE_CO2), Quantity("store")),
     DEPLETION: Quantity("content"),
+    STATED_LOSS: Quantity("terminal"),
     SEALED: Quantity("store", is_switch=True),
     "duration": Quantity("interval", 1 / SECONDS_PER_HOUR),
     **dict.fromkeys(("weight", "store_hours"), Quantity("interval", 0)),
@@ -209,6 +212,9 @@ def varied_grid(grid: Grid, values: Values) -> Grid:
             _link(one, values, has_losses=one.to_bus in grid.link_ends and one.min_mw >= 0) for one in grid.links
         ),
         converters=tuple(_converter(one, values) if one.id in names else one for one in grid.converters),
+        stated_losses=tuple(
+            loss._replace(lost_mw=values.get((STATED_LOSS, loss.terminal), loss.lost_mw)) for loss in grid.stated_losses
+        ),
     )
 
 

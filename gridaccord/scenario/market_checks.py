@@ -37,7 +37,6 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.ac.feeders import feeder_warnings, loss_warnings
-from topology.bidding_feeders import bidding_feeders
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
 from topology.grid import Case, CostRow, Grid, load_name
@@ -149,10 +148,7 @@ def warnings_about(
     refilled = {store.name for store in stores if 0 < store.stored_wh <= store.limits_in(len(intervals) - 1).least_wh}
     yield from free_energy_warnings(case, refilled)
     yield from convention_warnings(case.grid)
-    bidders = bidding_feeders(network, [region_of_site[bus] for bus in network.bus_ids], scenario.bidders)
-    names = {feeder.name for feeder in bidders}
-    in_feeders = {site for site, region in region_of_site.items() if region in names}
-    yield from outage_warnings(case.grid, network, in_feeders, (site.bus for site in parameters.stores))
+    yield from outage_warnings(case.grid, network, (site.bus for site in parameters.stores))
     yield from cut_off_warnings(case, (bus for group in scenario.placed_households for bus in group.buses))
     yield from feeder_warnings(case.grid, network, _sites_without_voltage(scenario, region_of_site))
     yield from loss_warnings(case.grid, case.reactive, network)

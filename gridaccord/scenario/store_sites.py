@@ -11,6 +11,8 @@ from actors.fleet.plan import PlannedStore
 from coordinator.commitment.model import Kinks
 from coordinator.commitment.programs.periods import StoreLimits
 from topology.arrays import FloatArray
+from topology.grid import Device
+from topology.units import W_PER_MW
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +25,15 @@ class StoreSite:
     @property
     def kinks(self) -> Kinks:
         return self.store.limits_in(0).costs.kinks
+
+    @property
+    def device(self) -> Device:
+        """The widest range of its injection."""
+        charge_w = max(limits.charge_w for limits in self.store.limits)
+        discharge_w = max(limits.discharge_w + limits.solar_w for limits in self.store.limits)
+        # A plant with a heat tank injects while it charges.
+        withdrawn_w, injected_w = (discharge_w, charge_w) if self.store.direction > 0 else (charge_w, discharge_w)
+        return Device(self.store.name, self.bus, -withdrawn_w / W_PER_MW, injected_w / W_PER_MW, self.store.name)
 
 
 def store_limits(stores: Sequence[PlannedStore], numbers: Sequence[int]) -> StoreLimits:

@@ -10,8 +10,10 @@ from tests.gridaccord.support import JANUARY, ROOT
 from tests.support.diagnostics import codes_of, raised
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from topology.ac.feeders import feeder_warnings, loss_warnings, market_network
+from topology.bidding_feeders import BiddingFeeder
 from topology.case_files import read_case
 from topology.csv_folder.reading import with_files_used
+from topology.feeder_outages import FeederOutages
 from topology.grid import Branch, Bus, Commitment, CostRow, Grid, Monitoring, outage_list
 from topology.plausibility import (
     check_plausibility,
@@ -48,9 +50,13 @@ def read(tmp_path):
     return read
 
 
-def of_market(case, security="", losses=False, voltage=False, from_kv=None, has_terminals=True, **places):
+def of_market(
+    case, security="", losses=False, voltage=False, from_kv=None, has_terminals=True, feeder_bus=None, **places
+):
     case = case.operated_with(outage_list(security) if security else (), losses, voltage, Monitoring(from_kv=from_kv))
-    grid = with_terminals(case.grid, foreign=places.get("in_feeders", ())) if has_terminals else case.grid
+    in_feeder = {feeder_bus: "lane"} if feeder_bus else {}
+    case = FeederOutages(case, in_feeder, [BiddingFeeder("lane", "town", "a")]).stated(case)
+    grid = with_terminals(case.grid, foreign=in_feeder) if has_terminals else case.grid
     network = market_network(grid)
     return [
         *case.diagnostics,
@@ -121,12 +127,6 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
             "one",
             {"security": "n-1"},
             {"branches": f"{LINES},outage_group\nab,a,b,0,0.1,100,one\nba,b,a,0,0.1,100,one"},
-        ),
-        (
-            "outage-in-feeder",
-            "unit-diesel ab",
-            {"security": "n-1,units", "in_feeders": ["b"]},
-            TWO_UNITS | {"buses": "id,demand_mw\na,90\nb,50"},
         ),
         ("n-1-only-branches", "gas", {"security": "n-1"}, {}),
         ("no-emergency-rating", "ab", {"security": "n-1"}, {}),
@@ -210,10 +210,9 @@ def test_a_market_that_secures_all_that_it_can_has_only_notes_on_outages(read):
         "units": f"{FILES['units']}\ncoal,c,0,90\nbiogas,d,0,1",
         "cost_polynomials": f"{FILES['cost_polynomials']}\ncoal,0,30\nbiogas,0,20",
     }
-    diagnostics = of_market(read(files), "n-1,units,links", in_feeders=["d"])
+    diagnostics = of_market(read(files), "n-1,units,links", feeder_bus="d")
     assert [(note.code, note.subjects, note.is_note) for note in diagnostics] == [
         ("outage-cuts-off-demand", ("ab",), True),
-        ("outage-in-feeder", ("unit-biogas", "ad"), True),
     ]
 
 

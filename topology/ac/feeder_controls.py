@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from topology.ac.circuit import Circuit
 from topology.dc import PER_POSITION, PU_BITS, Control, Feeder, Inverter, Settings, Tap
-from topology.grid import Grid, ReactiveData, TapChanger, UnitData
+from topology.grid import Grid, ReactiveData, TapChanger, UnitData, offering_site
 from topology.units import watts
 
 _CONTINUOUS_NOTCH = 4
@@ -60,7 +60,9 @@ def inverters_of(grid: Grid, data: ReactiveData, bus_ids: Sequence[str]) -> tupl
         if unit.in_service and unit.bus in position
     ]
     resources += [
-        (store.id, store.resource, position[store.bus], 0) for store in data.stores.values() if store.bus in position
+        (store.id, store.resource, position[offering_site(store.resource, store.bus, position)], 0)
+        for store in data.stores.values()
+        if store.bus in position
     ]
     return tuple(Inverter(*resource, *control) for resource in resources if (control := _control(data, resource[0])))
 

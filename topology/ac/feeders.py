@@ -34,6 +34,7 @@ from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
     LOAD_SITE,
+    STATED,
     Branch,
     Bus,
     Convention,
@@ -183,7 +184,8 @@ def checked_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder], net
     limited = {head for head in heads if min(-joined[head].min_mvar, joined[head].max_mvar) < np.inf}
     if not limited:
         return []
-    known = {branch for feeder in feeders for branch in feeder.branch_ids} | {one.id for one in network.terminals}
+    known = {branch for feeder in feeders for branch in feeder.branch_ids}
+    known |= {branch for terminal in network.terminals for branch in terminal.branches}
     is_outside = np.array([branch not in known for branch in network.branch_ids], dtype=np.bool_)
     limited -= {network.bus_ids[bus] for bus in np.append(network.from_bus[is_outside], network.to_bus[is_outside])}
     bus_of = {unit.id: unit.bus for unit in grid.resources} | data.store_buses
@@ -220,7 +222,7 @@ def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
     branch_of = {branch.id: branch for branch in grid.branches} if grid.terminals or grid.load_sites else {}
     for buses, branches in _real_feeders(without_terminals(grid), data, joined):
         inside = {bus.id for bus in buses[1:]}
-        added = [one.id for one in grid.terminals if one.bus in inside]
+        added = [one.id for one in grid.terminals if one.bus in inside and one.kind != STATED]
         added += [load_site(bus.id) for bus in buses[1:] if load_site(bus.id) in grid.bus_position]
         buses += (grid.buses[grid.bus_position[name]] for name in added)
         branches += (branch_of[name] for name in added)

@@ -16,6 +16,7 @@ from coordinator.market.outages import OutageFactors
 from coordinator.market.pickup import LEAST_SHARE_BITS
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
+from topology.grid import STATED
 
 _SPARE_ROOM = 0.02
 """A search knows the losses of lines only roughly. If it left no room to spare, a few kW would set a scarcity price."""
@@ -40,7 +41,8 @@ class LostPower:
         self.terminals = [terminal for terminal in network.terminals if terminal.share != 0]
         self.is_awarded = any(terminal.share is None for terminal in self.terminals)
         line_of = {branch: line for line, branch in enumerate(network.branch_ids)}
-        self.bus_of_terminal = {line_of[one.id]: network.from_bus.item(line_of[one.id]) for one in network.terminals}
+        lines = (line_of[terminal.id] for terminal in network.terminals if terminal.kind != STATED)
+        self.bus_of_terminal = {line: network.from_bus.item(line) for line in lines}
         """The bus of each terminal, by its line. The flow on that line is the injection at that bus."""
         self.line = np.array([line_of[terminal.id] for terminal in self.terminals], dtype=np.int64)
         self.bus = network.from_bus[self.line]

@@ -78,9 +78,11 @@ def _joint_elements(network: DcNetwork) -> dict[JointOutage, NamedOutage]:
 class SecuredOutages:
     """The outages that the network of a market secures."""
 
-    def __init__(self, market: DcNetwork) -> None:
+    def __init__(self, market: DcNetwork, stated: frozenset[str] = frozenset()) -> None:
+        """The `stated` outages lie in bidding feeders, and the market secures the largest of them."""
         assert market.security is not None, "only a secure network has outages"
         self._market = market
+        self.stated = stated
         self._in_service = set(market.branch_ids)
         self._can_fail = market.security.can_fail
         self._of_lines: dict[str, JointOutage] = {}
@@ -188,4 +190,5 @@ def placed_outages(
         elif cut_off.size and not is_secured and has_supply[cut_off].sum() == supply_in[network.components[cut_off[0]]]:
             # Most of the demand loses all of its supply, which no dispatch can prevent. So the other part goes on.
             cut_off = splits_by_supply().after(failing)[1] if has_supply[cut_off].any() else cut_off
+        is_secured |= elements.id in secured.stated
         yield Outage(elements, outages[elements], is_secured, opened, cut_off)

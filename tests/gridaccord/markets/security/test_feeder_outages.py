@@ -1,0 +1,96 @@
+"""The grid above a bidding feeder survives the loss of a unit in that feeder, and of the line to it."""
+
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.markets.support.secured_cases import LINES, written
+from tests.gridaccord.markets.support.unit_outages import RIGID, STAGES
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+UNITS = "id,bus,min_mw,max_mw,pickup_share\ngas,south,0,400,\nengine,lane,0,40,\n"
+CABLE = "\ncable,south,lane,0,0.1,100,100"
+LANE = {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,340\nlane,lane,60",
+    "branches": LINES + "line,north,south,0,0.1,900,900" + CABLE,
+    "units": UNITS + "hydro,north,0,380,1",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\nengine,0,5",
+}
+"""The lane imports 20 MW. Hydro keeps room for the engine's 40 MW, so it makes 340 MW, and gas the other 20."""
+NARROW = LANE | {"branches": LINES + "line,north,south,0,0.1,380,380" + CABLE, "units": UNITS + "hydro,north,0,900,1"}
+"""Here the line keeps that room."""
+EXPORTING = LANE | {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,400\nlane,lane,10",
+    "units": LANE["units"] + "\ntwin,lane,0,40,",
+    "cost_polynomials": LANE["cost_polynomials"] + "\ntwin,0,5",
+}
+"""The cable takes the export of 70 MW with it. So hydro makes 310 MW, and gas 20."""
+NIGHT = LANE | {"series": "time,available:engine\n2030-01-01T00:00Z,40\n2030-01-01T01:00Z,0\n2030-01-01T02:00Z,30"}
+"""Hydro keeps room for 40, 0 and 30 MW. Gas makes 20 MW each time."""
+
+
+@pytest.fixture
+def study(tmp_path):
+    def of(tables, security, **keys):
+        return ga.Study(written(tmp_path / "case", tables), security=security, bid_in_parent=["lane"], **RIGID | keys)
+
+    return of
+
+
+def assert_secured(result, hydro_mw, gas_mw):
+    assert result.dispatch["hydro"].tolist() == pytest.approx(hydro_mw, abs=0.01)
+    assert result.dispatch["gas"].tolist() == pytest.approx(gas_mw, abs=0.01)
+    assert result.security.violations.query("secured").empty
+
+
+@pytest.mark.parametrize("stages", [*STAGES, {"coupled": True}], ids=str)
+@pytest.mark.parametrize(
+    ("tables", "security", "hydro_mw"),
+    [
+        pytest.param(LANE, "unit-engine", [340], id="room"),
+        pytest.param(NARROW, "unit-engine", [340], id="line"),
+        pytest.param(EXPORTING, "cable", [310], id="export"),
+        pytest.param(NIGHT, "unit-engine", [340, 380, 350], id="series"),
+    ],
+)
+def test_the_parent_keeps_room_for_the_largest_loss(study, tables, security, hydro_mw, stages):
+    keys = {key: value for key, value in stages.items() if key != "coupled"}
+    result = study(tables, security, **keys).simulate(coupled="coupled" in stages)
+    assert_secured(result, hydro_mw, [20] * len(hydro_mw))
+    assert result.security.intervals.secured.tolist() == [1] * len(hydro_mw)
+    assert [*result.flows.columns] == ["line", "cable"]
+    assert not result.own_lmp.columns.str.contains("feeder").any()
+
+
+def test_the_lines_bear_the_surplus_if_an_importing_feeder_is_cut_off(study):
+    """Only gas gives way, so the lane's 60 MW would then cross the line too: hydro - 60 + 60 <= 300."""
+    tables = LANE | {
+        "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,500\nlane,lane,60",
+        "branches": LINES + "line,north,south,0,0.1,300,300\ncable,north,lane,0,0.1,100,100",
+        "units": "id,bus,min_mw,max_mw,pickup_share\ngas,south,0,400,1\nhydro,north,0,900,",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
+    }
+    assert_secured(study(tables, "cable").simulate(), [300], [260])
+
+
+@pytest.mark.parametrize("stages", STAGES[1:], ids=str)
+def test_a_plan_starts_a_unit_for_the_room(study, stages):
+    """The engine has a minimum, so its feeder joins the plan. Gas must start, and then makes its minimum of 50 MW."""
+    tables = LANE | {"units": "id,bus,min_mw,max_mw\ngas,south,50,400\nengine,lane,10,40\nhydro,north,0,380"}
+    assert_secured(study(tables, "unit-engine", **stages).simulate(), [310], [50])
+
+
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
+    keys = {"organizations": 1, "devices": {"meters": 6, "flexible_share": 0}}
+    run = study(NIGHT, "unit-engine", **keys, **stages).run(output=tmp_path / "run", in_process=True)
+    assert run.verified
+    assert_secured(run, [340, 380, 350], [20] * 3)
+    assert {*pd.read_parquet(run.folder / "tables/flows.parquet").branch} == {"line", "cable"}
+
+
+def test_an_outage_that_lies_partly_in_a_feeder_is_refused(study):
+    tables = LANE | {"contingencies": "id,kind,element\npipe,unit,engine\npipe,unit,gas"}
+    with pytest.raises(ga.GridAccordError, match="region lane: outage pipe lies partly outside it"):
+        study(tables, "pipe").simulate()

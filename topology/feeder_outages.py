@@ -1,0 +1,203 @@
+"""States to the grid above how much power the outages inside bidding feeders can take from it.
+
+A parent sees one curve for a feeder, and cannot tell which unit makes its power. So it secures the two worst cases at
+each head: the largest loss of supply, and the largest loss of demand. Each is a terminal with a fixed flow. Flows after
+an outage are linear in the lost power, so any loss between these two is secure too.
+
+    loss of a unit or a store <= its available power
+    loss of a part that is cut off <= min(its available power - its firm demand, the ratings of the failing lines)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import compress
+from math import inf
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from gridaccord_base.grouping import grouped
+from topology.bidding_feeders import KEY, LEAVE_OUT, BiddingFeeder
+from topology.dc import component_labels, outages_by_name, selected_outages
+from topology.errors import GridError
+from topology.grid import (
+    ELECTRICITY,
+    Branch,
+    Case,
+    Grid,
+    NamedOutage,
+    StatedLoss,
+    resource_name,
+    terminal_site,
+)
+from topology.terminals import switching_states
+from topology.varying import STATED_LOSS, Values, is_off, varied_grid
+
+
+class _Outage(NamedTuple):
+    """An outage behind a `head`. `lines` are the failing ones that lead into the part which is `cut_off`."""
+
+    names: tuple[str, ...]
+    head: str
+    units: tuple[str, ...]
+    cut_off: frozenset[str]
+    lines: tuple[Branch, ...]
+
+
+class FeederOutages:
+    """The selected outages that take power from bidding feeders, in any state of their switches."""
+
+    def __init__(
+        self,
+        case: Case,
+        region_of_bus: Mapping[str, str],
+        feeders: Sequence[BiddingFeeder],
+        actual: Iterable[Values] = (),
+        firm_share: float = 0.0,
+    ) -> None:
+        """`firm_share` is the part of the demand that no price stops. Raises GridError."""
+        top: dict[str, BiddingFeeder] = {}
+        for feeder in reversed(feeders):
+            top[feeder.name] = top.get(feeder.parent, feeder)
+        feeder_of = {bus: top[region] for bus, region in region_of_bus.items() if region in top}
+        grid = case.grid
+        self._firm_share = firm_share
+        states = ({}, *switching_states(case, actual)) if feeders and grid.security else ()
+        found = (outage for state in states for outage in _outages(varied_grid(grid, state), feeder_of))
+        self._outages = [*dict.fromkeys(found)]
+        self._sources = [*_sources(grid, feeder_of)] if self._outages else []
+        for source in (source for source in self._sources if source.highest_mw - source.lowest_mw == inf):
+            problem = f"its parent must know how much power the outage of {source.id} can take"
+            remedy = "give it `injects_mw` and `withdraws_mw` in `connections`"
+            raise GridError(grid.name, f"{KEY}: region {feeder_of[source.bus].name}", problem, remedy)
+        at_bus = grouped((source.bus, place) for place, source in enumerate(self._sources))
+        named = grouped((source.id, place) for place, source in enumerate(self._sources) if source.kind != "load")
+        in_part = [{place for bus in outage.cut_off for place in at_bus.get(bus, ())} for outage in self._outages]
+        failing = [{place for unit in outage.units for place in named.get(unit, ())} for outage in self._outages]
+        self._in_part = _membership(in_part, len(self._sources))
+        self._failing = _membership([*map(set.difference, failing, in_part)], len(self._sources))
+
+    def stated(self, case: Case) -> Case:
+        """Return the case with two `stated_losses` at each head behind which such an outage lies."""
+        if not self._outages:
+            return case
+        names = grouped((outage.head, name) for outage in self._outages for name in outage.names)
+        lost_mw = self._lost_mw({}, {}, {})
+        losses = (
+            StatedLoss(terminal, head, lost_mw[terminal], tuple(dict.fromkeys(outages)))
+            for head, outages in names.items()
+            for terminal in _terminal_ids(head)
+        )
+        return replace(case, grid=replace(case.grid, stated_losses=tuple(losses)))
+
+    def series(self, intervals: Iterable[tuple[Mapping[str, float], Mapping[str, float], Values]]) -> list[Values]:
+        """Return the stated losses that vary, given the demand, the available power and the other series."""
+        usual_mw = self._lost_mw({}, {}, {})
+        rows = [self._lost_mw(*interval) if usual_mw else {} for interval in intervals]
+        varying = [terminal for terminal, lost_mw in usual_mw.items() if any(row[terminal] != lost_mw for row in rows)]
+        return [{(STATED_LOSS, terminal): row[terminal] for terminal in varying} for row in rows]
+
+    def _lost_mw(
+        self, demand_mw: Mapping[str, float], available_mw: Mapping[str, float], values: Values
+    ) -> dict[str, float]:
+        """Return the flow of each terminal."""
+        ranges_mw = np.zeros((len(self._sources), 2))
+        for place, (kind, name, _, lowest_mw, highest_mw, gain) in enumerate(self._sources):
+            if kind == "load":
+                withdrawn_mw = demand_mw.get(name, highest_mw) + lowest_mw
+                ranges_mw[place] = -max(withdrawn_mw, 0), -withdrawn_mw * (self._firm_share if withdrawn_mw > 0 else 1)
+            elif kind == "device":
+                ranges_mw[place] = lowest_mw, highest_mw
+            elif not is_off(name, values):
+                ranges_mw[place] = sorted((gain * min(lowest_mw, 0), gain * max(available_mw.get(name, highest_mw), 0)))
+        ratings_mw = np.array([[sum(_rating_mw(line, values) for line in one.lines)] for one in self._outages])
+        ratings_mw = ratings_mw.reshape(-1, 1)
+        losses_mw = (self._in_part @ ranges_mw).clip(-ratings_mw, ratings_mw) + self._failing @ ranges_mw
+        lost_mw: dict[str, float] = {}
+        for outage, (least_mw, most_mw) in zip(self._outages, losses_mw.tolist(), strict=True):
+            supply, demand = _terminal_ids(outage.head)
+            lost_mw[supply] = max(lost_mw.get(supply, 0.0), most_mw)
+            lost_mw[demand] = min(lost_mw.get(demand, 0.0), least_mw)
+        return lost_mw
+
+
+class _Source(NamedTuple):
+    """Something that injects `gain` times its power at a bus. A load has its shunt as `lowest_mw`."""
+
+    kind: str
+    id: str
+    bus: str
+    lowest_mw: float
+    highest_mw: float
+    gain: float = 1.0
+
+
+def _sources(grid: Grid, feeder_of: Mapping[str, BiddingFeeder]) -> Iterator[_Source]:
+    inside = {bus.id: bus for bus in grid.buses if bus.id in feeder_of and bus.carrier == ELECTRICITY}
+    yield from (_Source("load", bus.id, bus.id, bus.shunt_mw, bus.demand_mw) for bus in inside.values())
+    yield from (_Source("device", *device[:4]) for device in grid.devices if device.bus in inside)
+    ends = {converter.id: ((converter.from_bus, -1.0), *converter.outputs) for converter in grid.converters}
+    for unit in grid.resources:
+        for bus, gain in ends.get(unit.bus, ((unit.bus, 1.0),)):
+            if unit.in_service and bus in inside and not unit.sheds_load:
+                yield _Source("unit", unit.id, bus, unit.min_mw, unit.max_mw, gain)
+
+
+def _outages(grid: Grid, feeder_of: Mapping[str, BiddingFeeder]) -> Iterator[_Outage]:
+    """Yield the outages in feeders that a region would secure (see `with_splitting_outages`). Raises GridError."""
+    selected = selected_outages(grid)
+    named = outages_by_name(grid)
+    bus_of = {unit.id: unit.bus for unit in grid.resources} | {device.id: device.bus for device in grid.devices}
+    plants = {bus_of.get(unit, "") for outage in selected for unit in outage.units if "units" in grid.security}
+    with_plants = {feeder_of[bus] for bus in plants if bus in feeder_of}
+    lines = {line.id: line for line in grid.branches if line.in_service}
+    owner = {line.id: feeder_of.get(line.from_bus) or feeder_of.get(line.to_bus) for line in lines.values()}
+    lines_of = grouped((owner[line.id], line) for line in lines.values())
+    for outage in selected:
+        failing = [lines[branch] for branch in outage.branches if branch in lines]
+        places = [owner[line.id] for line in failing]
+        places += (feeder_of.get(bus_of.get(unit, "")) for unit in outage.units)
+        if not (feeder := next(filter(None, places), None)):
+            continue
+        if outage.links or {*places} != {feeder}:
+            problem = f"outage {outage.id} lies partly outside it"
+            raise GridError(grid.name, f"{KEY}: region {feeder.name}", problem, LEAVE_OUT)
+        # In the network, a branch that fails alone gives the outage its name.
+        names = (outage.id,) if outage.units or outage.branches[1:] else (outage.id, *outage.branches)
+        is_named = bool(outage.units) or names[-1] in named
+        if is_named or feeder in with_plants:
+            cut_off = _cut_off(lines_of.get(feeder, ()), outage, feeder.head) if failing else frozenset()
+            if outage.units or (cut_off and (is_named or cut_off & plants)):
+                into = tuple(line for line in failing if (line.from_bus in cut_off) != (line.to_bus in cut_off))
+                yield _Outage(names, feeder.head, outage.units, cut_off, into)
+
+
+def _cut_off(lines: Sequence[Branch], outage: NamedOutage, head: str) -> frozenset[str]:
+    """Return the buses of a feeder that lose their connection to its head."""
+    names = [head, *(bus for line in lines for bus in (line.from_bus, line.to_bus))]
+    buses, ends = np.unique(names, return_inverse=True)
+    pairs = ends[1:].reshape(-1, 2)
+    before = component_labels(pairs[:, 0], pairs[:, 1], len(buses))
+    pairs = pairs[[line.id not in outage.branches for line in lines]]
+    after = component_labels(pairs[:, 0], pairs[:, 1], len(buses))
+    return frozenset(compress(buses.tolist(), (before == before[ends[0]]) & (after != after[ends[0]])))
+
+
+def _terminal_ids(head: str) -> tuple[str, str]:
+    return terminal_site(resource_name("feeder-supply:", head)), terminal_site(resource_name("feeder-demand:", head))
+
+
+def _rating_mw(line: Branch, values: Values) -> float:
+    """Return the most that a line may carry in either direction."""
+    forward_mw = values.get(("rating", line.id), line.ratings.normal_mw)
+    back_mw = values.get(("reverse_rating", line.id), line.reverse.normal_mw if line.reverse else forward_mw)
+    return inf if forward_mw is None or back_mw is None else max(forward_mw, back_mw)
+
+
+def _membership(members: Sequence[set[int]], width: int) -> sp.csr_matrix:
+    columns = [place for row in members for place in sorted(row)]
+    starts = np.cumsum([0, *map(len, members)])
+    return sp.csr_matrix((np.ones(len(columns)), columns, starts), (len(members), width))
