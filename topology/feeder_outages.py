@@ -36,6 +36,9 @@ from topology.grid import (
 from topology.terminals import switching_states
 from topology.varying import STATED_LOSS, Values, is_off, varied_grid
 
+_Path = tuple[BiddingFeeder, ...]
+"""A feeder or a street, and the feeders above it."""
+
 
 class _Outage(NamedTuple):
     """An outage behind a `head`. `lines` are the failing ones that lead into the part which is `cut_off`."""
@@ -59,20 +62,20 @@ class FeederOutages:
         firm_share: float = 0.0,
     ) -> None:
         """`firm_share` is the part of the demand that no price stops. Raises GridError."""
-        top: dict[str, BiddingFeeder] = {}
+        paths: dict[str, _Path] = {}
         for feeder in reversed(feeders):
-            top[feeder.name] = top.get(feeder.parent, feeder)
-        feeder_of = {bus: top[region] for bus, region in region_of_bus.items() if region in top}
+            paths[feeder.name] = (feeder, *paths.get(feeder.parent, ()))
+        path_of = {bus: paths[region] for bus, region in region_of_bus.items() if region in paths}
         grid = case.grid
         self._firm_share = firm_share
         states = ({}, *switching_states(case, actual)) if feeders and grid.security else ()
-        found = (outage for state in states for outage in _outages(varied_grid(grid, state), feeder_of))
+        found = (outage for state in states for outage in _outages(varied_grid(grid, state), path_of))
         self._outages = [*dict.fromkeys(found)]
-        self._sources = [*_sources(grid, feeder_of)] if self._outages else []
+        self._sources = [*_sources(grid, path_of)] if self._outages else []
         for source in (source for source in self._sources if source.highest_mw - source.lowest_mw == inf):
             problem = f"its parent must know how much power the outage of {source.id} can take"
             remedy = "give it `injects_mw` and `withdraws_mw` in `connections`"
-            raise GridError(grid.name, f"{KEY}: region {feeder_of[source.bus].name}", problem, remedy)
+            raise GridError(grid.name, f"{KEY}: region {path_of[source.bus][0].name}", problem, remedy)
         at_bus = grouped((source.bus, place) for place, source in enumerate(self._sources))
         named = grouped((source.id, place) for place, source in enumerate(self._sources) if source.kind != "load")
         in_part = [{place for bus in outage.cut_off for place in at_bus.get(bus, ())} for outage in self._outages]
@@ -135,8 +138,8 @@ class _Source(NamedTuple):
     gain: float = 1.0
 
 
-def _sources(grid: Grid, feeder_of: Mapping[str, BiddingFeeder]) -> Iterator[_Source]:
-    inside = {bus.id: bus for bus in grid.buses if bus.id in feeder_of and bus.carrier == ELECTRICITY}
+def _sources(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Source]:
+    inside = {bus.id: bus for bus in grid.buses if bus.id in path_of and bus.carrier == ELECTRICITY}
     yield from (_Source("load", bus.id, bus.id, bus.shunt_mw, bus.demand_mw) for bus in inside.values())
     yield from (_Source("device", *device[:4]) for device in grid.devices if device.bus in inside)
     ends = {converter.id: ((converter.from_bus, -1.0), *converter.outputs) for converter in grid.converters}
@@ -146,33 +149,34 @@ def _sources(grid: Grid, feeder_of: Mapping[str, BiddingFeeder]) -> Iterator[_So
                 yield _Source("unit", unit.id, bus, unit.min_mw, unit.max_mw, gain)
 
 
-def _outages(grid: Grid, feeder_of: Mapping[str, BiddingFeeder]) -> Iterator[_Outage]:
+def _outages(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Outage]:
     """Yield the outages in feeders that a region would secure (see `with_splitting_outages`). Raises GridError."""
     selected = selected_outages(grid)
     named = outages_by_name(grid)
     bus_of = {unit.id: unit.bus for unit in grid.resources} | {device.id: device.bus for device in grid.devices}
     plants = {bus_of.get(unit, "") for outage in selected for unit in outage.units if "units" in grid.security}
-    with_plants = {feeder_of[bus] for bus in plants if bus in feeder_of}
+    with_plants = {path_of[bus][-1] for bus in plants if bus in path_of}
     lines = {line.id: line for line in grid.branches if line.in_service}
-    owner = {line.id: feeder_of.get(line.from_bus) or feeder_of.get(line.to_bus) for line in lines.values()}
-    lines_of = grouped((owner[line.id], line) for line in lines.values())
+    # A tie-line belongs to the child.
+    owner = {one.id: max(path_of.get(one.from_bus, ()), path_of.get(one.to_bus, ()), key=len) for one in lines.values()}
+    lines_below = grouped((path[-1], lines[line]) for line, path in owner.items() if path)
     for outage in selected:
         failing = [lines[branch] for branch in outage.branches if branch in lines]
         places = [owner[line.id] for line in failing]
-        places += (feeder_of.get(bus_of.get(unit, "")) for unit in outage.units)
-        if not (feeder := next(filter(None, places), None)):
+        places += (path_of.get(bus_of.get(unit, ""), ()) for unit in outage.units)
+        if not (path := max(places, key=len, default=())):
             continue
-        if outage.links or {*places} != {feeder}:
+        if outage.links or {*places} != {path}:
             problem = f"outage {outage.id} lies partly outside it"
-            raise GridError(grid.name, f"{KEY}: region {feeder.name}", problem, LEAVE_OUT)
+            raise GridError(grid.name, f"{KEY}: region {path[0].name}", problem, LEAVE_OUT)
         # In the network, a branch that fails alone gives the outage its name.
         names = (outage.id,) if outage.units or outage.branches[1:] else (outage.id, *outage.branches)
         is_named = bool(outage.units) or names[-1] in named
-        if is_named or feeder in with_plants:
-            cut_off = _cut_off(lines_of.get(feeder, ()), outage, feeder.head) if failing else frozenset()
+        if is_named or path[-1] in with_plants:
+            cut_off = _cut_off(lines_below[path[-1]], outage, path[-1].head) if failing else frozenset()
             if outage.units or (cut_off and (is_named or cut_off & plants)):
                 into = tuple(line for line in failing if (line.from_bus in cut_off) != (line.to_bus in cut_off))
-                yield _Outage(names, feeder.head, outage.units, cut_off, into)
+                yield from (_Outage(names, feeder.head, outage.units, cut_off, into) for feeder in path)
 
 
 def _cut_off(lines: Sequence[Branch], outage: NamedOutage, head: str) -> frozenset[str]:

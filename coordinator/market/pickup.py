@@ -51,6 +51,8 @@ def shares_of(responders: Sequence[Responder], rules: MarketRules, easings: int 
 
 def share_at_buses(network: DcNetwork) -> FloatArray:
     share_of = {responder.terminal: responder.share for responder in network.shares.responders}
+    if network.shares.from_head:
+        share_of = {network.bus_ids[0]: 1}
     return np.array([share_of.get(bus, 0) for bus in network.bus_ids], dtype=np.float64)
 
 

@@ -91,8 +91,8 @@ class ResponderRanges:
         assert roster.case is not None, "shares and limits come from the case"
         grid = roster.case.grid
         self.roster = roster
-        # The units in a bidding feeder have no terminal, and pick up nothing.
-        with_terminal = {terminal.element for terminal in grid.terminals if terminal.kind == "unit"}
+        # The units in a bidding feeder pick up nothing.
+        with_terminal = {terminal.element for terminal in grid.terminals if terminal.share != 0}
         shares = {
             unit: share for unit, share in usual_shares(grid).items() if unit in with_terminal or not grid.terminals
         }

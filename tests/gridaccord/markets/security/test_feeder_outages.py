@@ -4,6 +4,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from coordinator.node.setup.interval_genesis import cut_grid
+from coordinator.node.setup.interval_settings import IntervalSettings
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.markets.support.unit_outages import RIGID, STAGES
 
@@ -90,7 +92,70 @@ def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
     assert {*pd.read_parquet(run.folder / "tables/flows.parquet").branch} == {"line", "cable"}
 
 
+@pytest.mark.parametrize("on_chains", [False, True])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_a_feeder_keeps_its_own_cable_within_its_rating(study, tmp_path, stages, on_chains):
+    """Without the engine, the cable would carry 60 MW. It bears 50, so the diesel makes 10 MW, and sets the price."""
+    tables = LANE | {
+        "branches": LINES + "line,north,south,0,0.1,900,900\ncable,south,lane,0,0.1,50,50",
+        "units": UNITS + "hydro,north,0,900,1\ndiesel,lane,0,20,",
+        "cost_polynomials": LANE["cost_polynomials"] + "\ndiesel,0,90",
+    }
+    keys = {"organizations": 1, "devices": {"meters": 7, "flexible_share": 0}} if on_chains else {}
+    market = study(tables, "unit-engine", **keys, **stages)
+    result = market.run(output=tmp_path / "run", in_process=True) if on_chains else market.simulate()
+    assert not on_chains or result.verified
+    assert_secured(result, [350], [0])
+    assert result.dispatch["diesel"].item() == pytest.approx(10, abs=0.01)
+    assert on_chains or result.lmp["lane"].item() == pytest.approx(90, abs=0.01)
+
+
+@pytest.mark.parametrize("on_chains", [False, True])
+def test_each_level_above_a_street_secures_its_loss(tmp_path, on_chains):
+    """As before, but the engine lies in a street. Hydro keeps its room too, so it makes 340 MW."""
+    tables = LANE | {
+        "buses": LANE["buses"] + "\nyard,yard,0",
+        "branches": LINES + "line,north,south,0,0.1,900,900\ncable,south,lane,0,0.1,50,50\ngate,lane,yard,0,0.1,50,50",
+        "units": UNITS.replace("engine,lane", "engine,yard") + "hydro,north,0,380,1\ndiesel,lane,0,20,",
+        "cost_polynomials": LANE["cost_polynomials"] + "\ndiesel,0,90",
+    }
+    keys = {"organizations": 1, "devices": {"meters": 7, "flexible_share": 0}} if on_chains else RIGID
+    market = ga.Study(
+        written(tmp_path / "case", tables), security="unit-engine", bid_in_parent=["lane", "yard"], **keys
+    )
+    result = market.run(output=tmp_path / "run", in_process=True) if on_chains else market.simulate()
+    assert not on_chains or result.verified
+    assert_secured(result, [340], [10])
+    assert result.dispatch["diesel"].item() == pytest.approx(10, abs=0.01)
+
+
 def test_an_outage_that_lies_partly_in_a_feeder_is_refused(study):
     tables = LANE | {"contingencies": "id,kind,element\npipe,unit,engine\npipe,unit,gas"}
     with pytest.raises(ga.GridAccordError, match="region lane: outage pipe lies partly outside it"):
         study(tables, "pipe").simulate()
+
+
+def consortium_grid(folder, **keys):
+    written(folder / "case", EXPORTING)
+    settings = IntervalSettings(grid="case", security=["n-1", "units"], opens="2030-01-01T00:00:00Z", **keys)
+    return cut_grid(settings, folder, ["hills", "coast", "lane"], "alpha", parents={"lane": "coast"})
+
+
+def test_a_consortium_states_the_sizes_in_its_grid(tmp_path):
+    """Both engines and the battery can export 95 MW. The demand and the battery can take 15 MW."""
+    battery = {"name": "battery-lane", "bus": "lane", "kind": "battery"}
+    connection = {"battery-lane": {"injects_mw": 15, "withdraws_mw": 5}}
+    grid = consortium_grid(tmp_path, resources=[battery], connections=connection)
+    coast = grid.cut.regions[1].network
+    flow_w = dict(zip(coast.branch_ids, coast.shift_flow_w.tolist(), strict=True))
+    assert (flow_w["feeder-supply:south:terminal"], flow_w["feeder-demand:south:terminal"]) == (95e6, -15e6)
+    assert {terminal.element for terminal in grid.feeders.grids["lane"][0].network.terminals} == {
+        "engine",
+        "twin",
+        "battery-lane",
+    }
+
+
+def test_a_consortium_needs_the_size_of_a_store_in_a_feeder(tmp_path):
+    with pytest.raises(ga.GridAccordError, match="how much power the outage of battery-lane can take"):
+        consortium_grid(tmp_path, resources=[{"name": "battery-lane", "bus": "lane", "kind": "battery"}])
