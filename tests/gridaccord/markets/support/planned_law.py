@@ -97,7 +97,7 @@ def stages_on_chains(market, folder, key="day_ahead"):
 
 
 def _at_terminals(own_lmp):
-    return own_lmp.filter(regex="^unit-").rename(columns=lambda name: TERMINAL + name.removeprefix("unit-"))
+    return own_lmp.filter(regex="^(unit|storage)-").rename(columns=lambda name: TERMINAL + name.removeprefix("unit-"))
 
 
 def _with_feeder(market, ahead, final):
@@ -239,7 +239,7 @@ def regrets_of(market, stage):
     regrets = {}
     for resource in market.resources:
         power_mw = stage.dispatch_mw[resource.name]
-        if resource in market.failing_units and TERMINAL + resource.name not in stage.prices:
+        if resource in market.failing_resources and TERMINAL + resource.name not in stage.prices:
             continue
         profit = price_of(resource, stage.prices) @ power_mw
         profit -= _mark_up(market, resource.name, stage)

@@ -99,13 +99,20 @@ class Market:
     has_three_regions: bool = False
     link: Link | None = None
     secures_infeeds: bool = False
-    """True if each electric unit and the link can fail."""
+    """True if each electric unit and store, and the link can fail."""
     awards: list[dict[str, float]] | None = None
     """The shares of each hour, if no unit states one. Without these, the units may replace a loss in any way."""
 
     @property
     def failing_units(self):
         return [unit for unit in self.units if self.secures_infeeds and unit.bus != HEAT_BUS]
+
+    @property
+    def failing_resources(self):
+        return [
+            *self.failing_units,
+            *(store for store in self.stores if self.secures_infeeds and store.bus != HEAT_BUS),
+        ]
 
     @property
     def has_stated_shares(self):

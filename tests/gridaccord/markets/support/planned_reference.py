@@ -128,7 +128,7 @@ class MarketProgram:
         market = self.market
         arrivals = {bus: [] for bus in market.buses}
         injections = {name: columns.power[hour] for name, columns in self.columns.items()}
-        for unit in market.failing_units:
+        for unit in market.failing_resources:
             # The limits after outages act on the unit's terminal, which therefore has a price of its own.
             sent = self.program.add_column(low=-inf)
             row = self.program.add_row([*injections[unit.name], (sent, -1)], 0, 0)
@@ -162,7 +162,7 @@ class MarketProgram:
             self._add_outage([line for line in market.lines if line != failed], shifts, flows, [])
         if of_link and market.secures_infeeds:
             self._add_outage(market.lines, shifts, flows, [(bus, scaled(terms, -1)) for bus, terms in of_link.items()])
-        for failed in market.failing_units:
+        for failed in market.failing_resources:
             lost = scaled(injections[failed.name], -1)
             changes = [(failed.bus, lost), *self._add_pickup(hour, failed, injections)]
             # The responders replace the lost power.
@@ -189,13 +189,14 @@ class MarketProgram:
             if unit == failed or not runs or (shares and not shares.get(unit.name)):
                 continue
             state = self.columns[unit.name].states[hour]
-            picked_up = program.add_column(low=-inf if shares else 0)
+            picked_up = program.add_column(low=0 if not shares and failed in self.market.failing_units else -inf)
             missing = program.add_column(cost=MISSING_ROOM_PER_MWH)
             self.missing_room.append((missing, 1))
-            # min_mw state <= power + pick-up <= max_mw state + missing room <= (max_mw + a large number) state
+            # power + pick-up <= max_mw state + missing room <= (max_mw + a large number) state
             program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.max_mw), (missing, -1)], high=0)
             program.add_row([(missing, 1), (state, -_MOST_LOSS_MW)], high=0)
-            program.add_row([*injections[unit.name], (picked_up, 1), (state, -unit.min_mw)], low=0)
+            # A store that fails while it charges leaves a surplus, which needs no room.
+            program.add_row([(picked_up, 1), (state, _MOST_LOSS_MW)], low=0)
             if shares:
                 # |pick-up - share level| <= a large number * (1 - state)
                 most_mw = is_open * _MOST_LOSS_MW * shares[unit.name] / min(filter(None, shares.values()))
