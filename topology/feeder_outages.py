@@ -80,6 +80,8 @@ class FeederOutages:
         named = grouped((source.id, place) for place, source in enumerate(self._sources) if source.kind != "load")
         in_part = [{place for bus in outage.cut_off for place in at_bus.get(bus, ())} for outage in self._outages]
         failing = [{place for unit in outage.units for place in named.get(unit, ())} for outage in self._outages]
+        # Without firm demand, as in a consortium, the grid does not tell how much a feeder may withdraw.
+        self._ample_heads = _ample_heads(case, self._sources, path_of) if firm_share and self._outages else set()
         self._in_part = _membership(in_part, len(self._sources))
         self._failing = _membership([*map(set.difference, failing, in_part)], len(self._sources))
 
@@ -88,9 +90,11 @@ class FeederOutages:
         if not self._outages:
             return case
         names = grouped((outage.head, name) for outage in self._outages for name in outage.names)
+        exposed = (outage for outage in self._outages if outage.head not in self._ample_heads)
+        units = grouped((outage.head, unit) for outage in exposed for unit in outage.units)
         lost_mw = self._lost_mw({}, {}, {})
         losses = (
-            StatedLoss(terminal, head, lost_mw[terminal], tuple(dict.fromkeys(outages)))
+            StatedLoss(terminal, head, lost_mw[terminal], tuple(dict.fromkeys(outages)), tuple(units.get(head, ())))
             for head, outages in names.items()
             for terminal in _terminal_ids(head)
         )
@@ -147,6 +151,25 @@ def _sources(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Source]:
         for bus, gain in ends.get(unit.bus, ((unit.bus, 1.0),)):
             if unit.in_service and bus in inside and not unit.sheds_load:
                 yield _Source("unit", unit.id, bus, unit.min_mw, unit.max_mw, gain)
+
+
+def _ample_heads(case: Case, sources: Sequence[_Source], path_of: Mapping[str, _Path]) -> set[str]:
+    """Return the heads behind which each line can carry all supply or all demand. A series may exceed either."""
+    grid = case.grid
+    varying = {name for _, name in case.table.columns}
+    reach_mw = {feeder.head: np.zeros(2) for path in path_of.values() for feeder in path}
+    for source in sources:
+        ends_mw = np.array([source.lowest_mw, source.highest_mw]) * source.gain
+        ends_mw = np.array([0, -ends_mw.sum()]) if source.kind == "load" else ends_mw
+        for feeder in path_of[source.bus]:
+            reach_mw[feeder.head] += inf if source.id in varying else (max(ends_mw.max(), 0), max(-ends_mw.min(), 0))
+    ample = {*reach_mw}
+    for line in grid.branches:
+        limits_mw = (grid.emergency_limit_mw(ratings) for ratings in (line.ratings, line.reverse or line.ratings))
+        limit_mw = 0 if line.id in varying else min(inf if one is None else one for one in limits_mw)
+        path = max(path_of.get(line.from_bus, ()), path_of.get(line.to_bus, ()), key=len)
+        ample -= {feeder.head for feeder in path if limit_mw < reach_mw[feeder.head].max()}
+    return ample
 
 
 def _outages(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Outage]:
