@@ -158,7 +158,9 @@ def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
     terminals = {terminal.id for terminal in network.terminals}
     can_fail = network.security.can_fail
     rule = SplitRule.of(grid)
-    joints = splitting_joints(network, can_fail, network.joint_outages, terminals, rule, network.real_bus_count)
+    joints = splitting_joints(
+        network, can_fail, network.joint_outages, terminals, rule, network.real_bus_count, grid.stated_outages
+    )
     return replace(network, joint_outages=joints)
 
 
@@ -169,10 +171,11 @@ def splitting_joints(
     terminals: Container[str],
     rule: SplitRule,
     real_bus_count: int,
+    stated: Container[str] = (),
 ) -> tuple[JointOutage, ...]:
     """Return the `joints` with the ends that they cut off, and then the secured outages of single lines that do so.
 
-    `can_fail` is about the first lines of the graph.
+    `can_fail` is about the first lines of the graph. Bidding feeders have `stated` the loss of some outages instead.
     """
     named = {*rule.named}
     plants = np.flatnonzero(rule.has_plant)
@@ -193,7 +196,8 @@ def splitting_joints(
         ends = np.unique([graph.from_bus[failing], graph.to_bus[failing]])
         cut_off = tuple(graph.bus_ids[bus] for bus in ends[~is_supplied[ends]].tolist())
         counts = len(real) < len(joint.choices[0]) or joint.name in named or not is_supplied[plants].all()
-        return JointOutage(joint.name, joint.choices[:1], cut_off) if cut_off and counts else None
+        is_secured = cut_off and counts and joint.name not in stated
+        return JointOutage(joint.name, joint.choices[:1], cut_off) if is_secured else None
 
     further = (secured(joint) for joint in alone if joint.choices not in known)
     return *(secured(joint) or joint for joint in joints), *filter(None, further)
