@@ -14,7 +14,7 @@ from gridaccord.figures.columns import Column
 from gridaccord.studies.sweep.diagnostics import (
     diagnostic_cells,
 )
-from gridaccord.studies.sweep.market_day import MarketDay
+from gridaccord.studies.sweep.market_day import Effort, MarketDay
 from gridaccord_base.json_text import json_text
 
 Row = Mapping[str, JsonValue]
@@ -47,7 +47,13 @@ OWN_COLUMNS = (
     Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
     Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),
     Column("stored_mwh", _REAL, _ENERGY, "energy in all batteries at the end"),
-    Column("rounds", _WHOLE, "", "number of rounds of messages between regions, in all intervals; 0 without coupling"),
+    Column(
+        "rounds",
+        _WHOLE,
+        "",
+        "with `study.count_rounds`: number of rounds of messages between regions, in all intervals; 0 without exchange."
+        " Otherwise null, like the next three",
+    ),
     Column("rounds_most", _WHOLE, "", "largest number of rounds in one interval"),
     Column("bytes_sent", _WHOLE, "bytes", "size of the messages in all rounds"),
     Column(
@@ -56,7 +62,7 @@ OWN_COLUMNS = (
         "",
         "share of the offers that regions published to each other, averaged over all intervals",
     ),
-    Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
+    Column("seconds", _REAL, "s", "computing time of the combination, including any central optimization"),
     Column("lmp_mean", _REAL, _PRICE, "plain mean of the columns `lmp_mean_<region>`"),
     Column("planned_cost", _REAL, _MONEY, "with `day_ahead`: the production_cost of the positions. Otherwise null"),
     Column("forecast_error_cost", _REAL, _MONEY, "production_cost + flexed_cost, less what the positions would cost"),
@@ -122,16 +128,24 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
         "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
         "stored_mwh": day.stored_mwh,
-        "rounds": sum(one.rounds for one in all_of),
-        "rounds_most": max(one.rounds for one in all_of),
-        "bytes_sent": sum(one.bytes_sent for one in all_of),
-        "disclosed_share": _mean([one.disclosed_share for one in all_of]),
+        **_effort_cells([one.effort for one in all_of if one.effort is not None]),
         "security_verdict": day.security_verdict,
         "seconds": day.seconds,
         "lmp_mean": _mean([*means.values()]) if means else None,
         **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
         **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in day.prices.items()},
         **{PROFIT_PREFIX + unit: profit for unit, profit in profits.items()},
+    }
+
+
+def _effort_cells(efforts: Sequence[Effort]) -> dict[str, JsonValue]:
+    if not efforts:
+        return dict.fromkeys(("rounds", "rounds_most", "bytes_sent", "disclosed_share"))
+    return {
+        "rounds": sum(effort.rounds for effort in efforts),
+        "rounds_most": max(effort.rounds for effort in efforts),
+        "bytes_sent": sum(effort.bytes_sent for effort in efforts),
+        "disclosed_share": _mean([effort.disclosed_share for effort in efforts]),
     }
 
 

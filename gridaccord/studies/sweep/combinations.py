@@ -41,6 +41,8 @@ _OPTIONAL_GROUPS = ("forecast_errors", "connection_limits", "load_profile")
 """A sweep may vary a key in these groups even if the scenario lacks the group. Validation then finds unknown keys."""
 _OPTIONAL_KEYS = ("cluster.actors",)
 """A scenario's document lacks these keys unless they are in use."""
+_KEYS_OF_COUPLING = {"groups", "market.round_limit", "market.window_per_mwh", "study.window_per_mwh"}
+"""If a sweep varies one of these, all its combinations couple, so that the row of the default has rounds too."""
 _MARKET = tuple(key for key in MARKET_KEYS if key != "seed")
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
 
@@ -59,6 +61,12 @@ class Study(Strict):
 
     This needs a lot of memory if stores hold their energy for several weeks. A study in several parts has none.
     """
+    count_rounds: bool = False
+    """Simulate the protocol between the regions, to count its rounds and bytes. This takes many times as long."""
+
+    def couples(self, scenario: Scenario) -> bool:
+        """Return whether the regions couple, because a key asks for that. Otherwise the market clears directly."""
+        return self.count_rounds or self.window_per_mwh != DEFAULT_WINDOW_PER_MWH or scenario.market.tunes_coupling
 
 
 class SweepFile(Strict):
@@ -255,6 +263,8 @@ def _combination(
         if key.endswith(_CLASS) and str(value).startswith("__main__:"):
             _put(document, key.removesuffix(_CLASS) + ".code", None)
     study = document.pop(_STUDY)
+    if _KEYS_OF_COUPLING & given.keys() and f"{_STUDY}.count_rounds" not in given:
+        study["count_rounds"] = True
     try:
         made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
     except ValidationError as error:

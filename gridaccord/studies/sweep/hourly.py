@@ -39,7 +39,8 @@ class _PartFigures(DayFigures):
 
 def job_of(combination: Combination, case: Case, folder: Path) -> Job:
     scenario = SentScenario(with_window(combination.scenario, combination.study))
-    inputs = Inputs(scenario, combination.rule, reshapes=(reshape_of(combination.study),), coupled=True)
+    coupled = combination.study.couples(combination.scenario)
+    inputs = Inputs(scenario, combination.rule, reshapes=(reshape_of(combination.study),), coupled=coupled)
     observe = partial(_PartFigures, combination.study)
     return Job(combination.label, inputs, case, StudyFolder(folder), combination.identity, resume=True, observe=observe)
 

@@ -1,7 +1,7 @@
 """Runs one combination of a sweep as a simulation, and collects the figures of its intervals.
 
-For comparison, each interval is also cleared by a single optimization over the offers of all regions. Its result is
-called the central optimum.
+The market clears directly, by a single optimization over the offers of all regions. Its result is called the central
+optimum. If the regions couple or do not trade, that optimum is computed in addition, for comparison.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from functools import partial
 from itertools import compress
 from math import isnan
 from statistics import fmean
+from typing import NamedTuple
 
 import numpy as np
 
@@ -48,6 +49,14 @@ _SMALLEST_OBJECTIVE = 1.0
 _FLOOR_PER_H = MarketRules().gap_floor_micro_per_h / MICRO
 
 
+class Effort(NamedTuple):
+    """The messages that the regions have exchanged in an interval."""
+
+    rounds: int = 0
+    bytes_sent: int = 0
+    disclosed_share: float = 0.0
+
+
 @dataclass(frozen=True, slots=True)
 class IntervalFigures:
     """The results of an interval, in money per hour.
@@ -61,9 +70,8 @@ class IntervalFigures:
     profits: Mapping[str, float]
     objective: float
     central: float
-    rounds: int
-    bytes_sent: int
-    disclosed_share: float
+    effort: Effort | None
+    """None if the regions trade, but the market has cleared directly."""
     mean_prices: Mapping[str, float]
     """The plain mean of the LMPs of each region's buses for electricity."""
     discount_factor: float
@@ -115,7 +123,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
     started_s = time.perf_counter()
     setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
     setting.check_strictly()
-    simulation = Simulation(setting, coupled=True)
+    simulation = Simulation(setting, coupled=study.couples(scenario))
     simulation.restart_totals(keeps_intervals=True)
     figures = DayFigures(study, simulation)
     security = SimulatedSecurity.of(setting, simulation.monitor.log, for_ac=False)
@@ -200,27 +208,22 @@ def _figures_of(
     simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, units: Mapping[str, int], is_alone: bool
 ) -> IntervalFigures:
     """Return the figures of the interval that has just run. `network` is that of the central optimum."""
-    setting, tables, market = simulation.setting, simulation.setting.tables, simulation.setting.market
+    setting = simulation.setting
+    market = setting.market
     hours = market.intervals[simulation.number - 1].hours
-    rules = market.parameters.rules
-    coupling = outcome.cleared.coupling
-    assert coupling is not None
-    steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps
-    agreed = (None, ()) if is_alone else (simulation.markets.latest.losses, simulation.markets.latest.given)
-    objective_per_h = coupling.agreement.objective_micro_per_h / MICRO
-    if market.bidding_feeders:
-        # The hub knows only the curves of the feeders, and none of their rows.
-        cleared = outcome.cleared
-        objective_per_h = cleared.objective_per_h(outcome.book, rules)
-        if not is_alone:
-            agreed = cleared.losses, (cleared.voltages,) if cleared.voltages else ()
-            network = cleared.solved_network
-    elif (network.terminals or network.shifters) and not is_alone:
-        # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
-        network = simulation.markets.latest.network
-    elif network.terminals:
-        network = network.with_shares(outcome.cleared.solved_network.shares)
-    central = solve_central(Problem(network, steps, rules, *agreed))
+    coupling = outcome.cleared.coupling if simulation.is_coupled else None
+    # The hub knows only the curves of bidding feeders, and not their costs.
+    if coupling is None or market.bidding_feeders:
+        objective_per_h = outcome.cleared.objective_per_h(outcome.book, market.parameters.rules)
+    else:
+        objective_per_h = coupling.agreement.objective_micro_per_h / MICRO
+    effort = None
+    if is_alone:
+        effort = Effort()
+    elif coupling is not None:
+        effort = Effort(coupling.rounds, coupling.traffic.total, coupling.disclosed_share)
+    # The curves of bidding feeders can miss the central optimum even without a coupling.
+    is_central = effort is None and not market.bidding_feeders
     lmps: dict[str, list[float]] = {}
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
         if carrier == ELECTRICITY and network.real_id[bus] == bus:
@@ -230,9 +233,30 @@ def _figures_of(
         discount_factor=market.intervals[simulation.number - 1].discount_factor,
         profits=Row(units, (outcome.profit[setting.is_unit] / (hours or 1)).tolist()),
         objective=objective_per_h,
-        central=central.objective_micro_per_h / MICRO,
-        rounds=0 if is_alone else coupling.rounds,
-        bytes_sent=0 if is_alone else coupling.traffic.total,
-        disclosed_share=0.0 if is_alone else coupling.disclosed_share,
+        central=objective_per_h if is_central else _central_per_h(simulation, outcome, network, is_alone),
+        effort=effort,
         mean_prices={region: fmean(own) for region, own in lmps.items()},
     )
+
+
+def _central_per_h(simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, is_alone: bool) -> float:
+    """Return the objective of the central optimum. If the regions trade, it has their rows for losses and voltages."""
+    tables = simulation.setting.tables
+    market = simulation.setting.market
+    rules = market.parameters.rules
+    cleared = outcome.cleared
+    steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps
+    if is_alone:
+        if network.terminals and not market.bidding_feeders:
+            network = network.with_shares(cleared.solved_network.shares)
+        problem = Problem(network, steps, rules)
+    elif market.bidding_feeders:
+        # The hub knows none of the rows of these feeders.
+        voltages = (cleared.voltages,) if cleared.voltages else ()
+        problem = Problem(cleared.solved_network, steps, rules, cleared.losses, voltages)
+    else:
+        coupled = simulation.markets.latest
+        # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
+        network = coupled.network if network.terminals or network.shifters else network
+        problem = Problem(network, steps, rules, coupled.losses, coupled.given)
+    return solve_central(problem).objective_micro_per_h / MICRO

@@ -32,6 +32,7 @@ def quadratic():
     return replace(case, costs=(CostRow("wind", (5.0, 10.0, 0.1)), *case.costs[1:]))
 
 
+COUPLING = Study(foresight=False, count_rounds=True)
 STUDIES = {
     "rts": lambda: ga.example("rts", hours=8, stores=[BATTERY], devices={"flexible_share": 0.1}),
     "carriers": lambda: ga.example("carriers", hours=3),
@@ -63,7 +64,7 @@ def test_offers_and_forecasts_are_those_of_a_run(name):
 @pytest.mark.parametrize("name", STUDIES)
 def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
     study = STUDIES[name]()
-    direct, row = study.simulate(), row_of(run_day(study.scenario, Study(foresight=False), study.case))
+    direct, row = study.simulate(), row_of(run_day(study.scenario, COUPLING, study.case))
     coupled = study.simulate(coupled=True)
     assert np.allclose(direct.lmp, coupled.lmp, rtol=0, atol=1e-5)
     wanted = [row[key] for key in ("production_cost", "flexed_cost", "shed_mwh", "profit")]

@@ -45,7 +45,7 @@ def test_an_honest_run_is_verified_and_two_cents_are_noticed(study, tmp_path):
 
 
 def test_a_sweep_finds_no_gap(study):
-    (combination,) = ga.make_sweep("cancelled", study, {"intervals": [1]}).combinations
+    (combination,) = ga.make_sweep("cancelled", study, {"intervals": [1], "study.count_rounds": [True]}).combinations
     row = run_combination(combination, combination.scenario.read_case())
     assert row["objective"] == pytest.approx(1.05, abs=0.001)
     assert row["worst_gap"] == 0

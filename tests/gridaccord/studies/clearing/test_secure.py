@@ -71,7 +71,7 @@ def test_outages_as_people_write_them(given, found):
 
 @pytest.mark.heavy
 def test_a_sweep_is_secure_and_so_is_its_foresight():
-    case, study = read_case(DAY), Study(foresight=True)
+    case, study = read_case(DAY), Study(foresight=True, count_rounds=True)
     scenario = Scenario(name="x", case=DAY, intervals=2, security="n-1", losses=True)
     day, plain = run_day(scenario, study, case), run_day(Scenario(name="x", case=DAY, intervals=2), study, case)
     cost = sum(one.objective for one in day.intervals)

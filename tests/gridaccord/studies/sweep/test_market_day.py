@@ -14,7 +14,7 @@ from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.study import Study as CaseStudy
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.exchange import ExchangeKind
-from gridaccord.studies.sweep.market_day import MarketDay, run_day
+from gridaccord.studies.sweep.market_day import Effort, MarketDay, run_day
 from tests.gridaccord.support import JANUARY, hour, two_buses
 from tests.support.operations import operations
 from topology.case_files import read_case
@@ -22,7 +22,7 @@ from topology.grid import CostRow, Resource, SeriesRow
 
 HOURS = 4
 SITES = (Battery(name="west", bus="309", power_mw=200, energy_mwh=800),)
-COUPLED = Study()
+COUPLED = Study(count_rounds=True)
 
 
 @cache
@@ -81,7 +81,7 @@ def test_trade_never_costs_and_weak_ties_do() -> None:
     triples = zip(coupled.intervals, weak.intervals, alone.intervals, strict=True)
     assert all(one.objective <= two.objective + 1e-6 <= three.objective + 2e-6 for one, two, three in triples)
     assert [one.central for one in alone.intervals] == pytest.approx([one.objective for one in coupled.intervals])
-    assert all(one.rounds == 0 and one.gap > 0 for one in alone.intervals)
+    assert all(one.effort == Effort(rounds=0) and one.gap > 0 for one in alone.intervals)
 
 
 def test_customers_give_up_demand_at_their_price_and_what_nobody_serves_is_shed(tmp_path: Path) -> None:
