@@ -40,7 +40,7 @@ def simulated(study: ga.Study) -> list[_Coupled]:
         return couplings[-1][2]
 
     with patch.object(CouplingSession, "couple", recorded):
-        study.simulate()
+        study.simulate(coupled=True)
     return couplings
 
 

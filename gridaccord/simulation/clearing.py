@@ -1,7 +1,8 @@
 """Finds the optimal dispatch of an interval and its LMPs.
 
 `DirectClearing` solves one program for the whole grid, which is many times faster than coupling the regions. It follows
-the same price rule. `CoupledClearing` takes over if the grid has losses, or if that program finds no result.
+the same price rule. `CoupledClearing` takes over if that program finds no result. With losses, it also does so for
+voltages, and where negative prices allow several optima.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from coordinator.commitment.reserves import shortage_price
 from coordinator.interval.party.dispatch import Offered, scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.clearing import limits_of
+from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.curved_losses import LOSS_TOLERANCE
 from coordinator.market.direct import clearing as direct
@@ -30,6 +32,7 @@ from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.pickup import Responder
+from topology.regions import RegionCut
 from topology.shifters import chosen_shifts_deg
 from topology.units import W_PER_MW
 
@@ -53,7 +56,7 @@ class Dispatch:
     rows: Sequence[Limits] = ()
     line_price: IntArray | None = None
     region_of_bus: IntArray | None = None
-    """After a coupling: the number of each bus's region."""
+    """After a coupling, or with losses: the number of each bus's region."""
     room: Sequence[LimitResult] = ()
     """The limits on the room of responders. They are no congestion, and show in the prices of terminals."""
     feeder_export_w: tuple[int, ...] = ()
@@ -123,9 +126,18 @@ class DirectClearing:
         rules: MarketRules,
         is_load: BoolArray | None = None,
         names: Sequence[str] = (),
+        cut: RegionCut | None = None,
     ) -> None:
-        """`site`, `is_load` and `names` have an entry for each resource. Only loads have reactive demand."""
-        self._direct, self._site, self._rules = direct.DirectClearing(network, rules), site, rules
+        """`site`, `is_load` and `names` have an entry for each resource. Only loads have reactive demand.
+
+        A network with losses needs its `cut`, because each region buys the losses of its own zones.
+        """
+        losses = None
+        self._region_of_bus = None
+        if cut is not None and network.resistance is not None:
+            losses = joined_losses(network, cut.regions, cut.tie_branches, [None] * len(cut.regions))
+            self._region_of_bus = cut.member_of_bus
+        self._direct, self._site, self._rules = direct.DirectClearing(network, rules, losses), site, rules
         self._network, self._sites = network, len(network.site_ids)
         self._names = names
         self._least_shifts = LeastShifts(network, rules)
@@ -160,10 +172,11 @@ class DirectClearing:
             # Room may be so dear that demand is shed for it. Only the hub lowers its weight.
             return None
         power_w = np.rint(columns.power_w(found.accepted_w))
-        flow_w, link_w = self._least_shifts.flows_w(found.flow_w, found.link_w)
-        return Dispatch(
-            power_w, found.lmp, flow_w, link_w, limits, None, self._network, found.rows, found.line_price, room=room
-        )
+        flow_w, link_w = found.flow_w, found.link_w
+        if self._network.resistance is None:  # Otherwise other angles would have other losses.
+            flow_w, link_w = self._least_shifts.flows_w(flow_w, link_w)
+        of_rows = found.rows, found.line_price, self._region_of_bus
+        return Dispatch(power_w, found.lmp, flow_w, link_w, limits, None, self._network, *of_rows, room)
 
 
 class CoupledClearing:

@@ -99,7 +99,7 @@ def shared_fairly(steps: Steps, room: Room) -> FloatArray:
         for row in broken[np.argsort(-excess_w[broken], kind="stable")[: 4 + len(rows)]].tolist():
             rows.append(row)
             factors = np.vstack([factors, room.effects.of_weights(np.eye(1, len(more_w), row)[0])[chosen]])
-        alike = _numbered(_mixture(len(rows)) @ factors, kind, own.is_loss)
+        alike = _numbered(mixture(len(rows)) @ factors, kind, own.is_loss)
         fair_w = _max_min(own, kind, alike, factors, -less_w[rows], more_w[rows])
     if np.abs(move_w).max() < _TOLERANCE_W:
         return steps.accepted_w
@@ -113,7 +113,7 @@ def _equal_steps(steps: Steps, room: Room) -> tuple[IntArray, IntArray]:
     chosen = np.flatnonzero((steps.balance != NO_PART) & (steps.width_w > 0))
     if len(np.unique(steps.price[chosen])) == len(chosen):
         return chosen[:0], chosen[:0]
-    effect = room.effects.of_weights(_mixture(len(room.is_priced)) * room.is_priced)
+    effect = room.effects.of_weights(mixture(len(room.is_priced)) * room.is_priced)
     kind = _numbered(effect[chosen], steps.price[chosen], steps.balance[chosen])
     count, taken_w, width_w = (
         np.bincount(kind, values * ~steps.is_loss[chosen])
@@ -132,7 +132,7 @@ def _splits_a_price(price: IntArray, width_w: IntArray, accepted_w: FloatArray) 
     return bool(((count > 1) & (taken_w > _TOLERANCE_W) & (left_w > _TOLERANCE_W)).any())
 
 
-def _mixture(rows: int) -> FloatArray:
+def mixture(rows: int) -> FloatArray:
     """Return weights for so many rows. Columns that differ have different weighted sums, except by chance."""
     return np.asarray(2 + np.sin(np.arange(rows) + 1.0))
 

@@ -203,7 +203,9 @@ def test_a_solver_that_has_not_converged_gives_no_result_and_names_its_status(mo
         with_losses(52.5, 10).with_keys(**keys).study().simulate()
 
 
-def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypatch):
+@pytest.mark.parametrize(("coupled", "attempts"), [(True, [0.99, 0.9]), (False, [0.99, 0.99, 0.9])])
+def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypatch, coupled, attempts):
+    """The direct clearing begins with a hasty attempt."""
     expected = with_losses(52.5, 10).study().simulate().prices
     solver = clarabel.DefaultSolver
     shares = []
@@ -215,5 +217,6 @@ def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypat
         return solver(*arguments)
 
     monkeypatch.setattr(clarabel, "DefaultSolver", failing_at_first)
-    assert with_losses(52.5, 10).study().simulate().prices.to_numpy() == pytest.approx(expected.to_numpy(), abs=0.005)
-    assert shares[:2] == [0.99, 0.9]
+    prices = with_losses(52.5, 10).study().simulate(coupled=coupled).prices
+    assert prices.to_numpy() == pytest.approx(expected.to_numpy(), abs=0.005)
+    assert shares[: len(attempts)] == attempts
