@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from importlib import import_module
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -67,6 +68,7 @@ def test_two_sweeps_of_the_same_second_get_their_own_folders(tmp_path: Path, mon
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("gridaccord.api.files.datetime", Mock(now=lambda _: datetime(2030, 1, 1, tzinfo=UTC)))
     interrupted = Mock(side_effect=KeyboardInterrupt)
+    import_module("gridaccord.api.sweeping")  # A first import during the patch would keep the mock for later tests.
     monkeypatch.setattr("gridaccord.studies.sweep.sweeping.sweep", interrupted)
     Path("results/sweep-20300101T000000Z").mkdir(parents=True)
     with pytest.raises(Exit):
