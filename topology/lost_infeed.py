@@ -49,7 +49,7 @@ class LostInfeed(NamedTuple):
     @property
     def end_bus(self) -> IntArray:
         """The end of each branch that stays supplied, if it has one."""
-        return np.where(self.sign > 0, self.ends[1], self.ends[0])
+        return np.asarray(np.where(self.sign > 0, self.ends[1], self.ends[0]), dtype=np.int64)
 
     def lost_per_flow(self, island_of_bus: IntArray) -> IntArray:
         """Return the power that the island of each `end_bus` loses, for each W on the failing branch.
