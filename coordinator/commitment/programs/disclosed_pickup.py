@@ -54,7 +54,8 @@ class _DisclosedLosses(LostTotals):
 
     def _after_mw(self, flow_mw: FloatArray, levels: FloatArray, shares: FloatArray) -> FloatArray:
         after_mw = flow_mw[self.rehearsed] + levels[self.loss] * (self.moved @ shares)
-        return np.where(np.arange(len(levels))[:, None] == self.loss, after_mw, np.nan)
+        is_own = np.arange(len(levels))[:, None] == self.loss
+        return np.asarray(np.where(is_own, after_mw, np.nan), dtype=np.float64)
 
     def weights_of_line(self, loss: int, line: int) -> tuple[list[tuple[int, float]], FloatArray]:
         return [(self.rehearsed.item(line), 1.0)], self.moved[line]

@@ -43,6 +43,7 @@ from coordinator.interval.statements.responders import PlannedShare, responders_
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
+from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import OfferingRegion, RegionAgent
@@ -287,14 +288,15 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            self._schedule(topic, message.regions[self._known.grid.index], agent)
+            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing, agent.room_rents_exact())
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
 
-    def _schedule(self, decision: Topic, transfer: Transfer, agent: RegionAgent) -> None:
-        clearing = agent.clearing
+    def _schedule(
+        self, decision: Topic, transfer: Transfer, clearing: Clearing, room_rents_exact: Mapping[str, int]
+    ) -> None:
         others = priced(self._unoffered, self._offered.network, clearing)
-        rows = with_room(scheduled(self._offered, clearing), agent.room_rents_exact(), decision.interval.duration_s)
+        rows = with_room(scheduled(self._offered, clearing), room_rents_exact, decision.interval.duration_s)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)

@@ -89,7 +89,9 @@ class FeederHorizon(NamedTuple):
         alone = self._replace(networks=[lone_bus(bus, bus)] * count, offers=[()] * count)
         periods = [alone.period(number, 0) for number in self.numbers]
         price_per_mwh = np.array([[target.price_micro_per_mwh for target in own] for own in targets]).T / MICRO
-        at_seams = ({} if ends["is_undivided"] else ends[key] for key in ("first_values", "final_values"))
+        at_seams: list[Mapping[str, float]] = [
+            {} if ends["is_undivided"] else ends[key] for key in ("first_values", "final_values")
+        ]
         bought, sold = (np.array([values.get(site.store.name, np.nan) for site in sites]) for values in at_seams)
         terminal = selling_at(sold, sites, self.numbers.stop, terminal)
 
