@@ -160,7 +160,7 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
     def region_of(gate: ActiveFlowgate) -> str:
         if joined := rehearsed.grid.joined:
             whole = rehearsed.grid.network
-            return joined.names[joined.of_bus[whole.from_bus[whole.branch_ids.index(gate.branch)]]]
+            return joined.names[int(joined.of_bus[whole.from_bus[whole.branch_ids.index(gate.branch)]])]
         return "" if gate.owner == TIE else rehearsed.public.interconnection.region_names[gate.owner]
 
     received = Counter[str]()

@@ -75,7 +75,7 @@ class PublicGrid(Strict):
     joint_outages: tuple[JointOutage, ...]
     shared_outages: tuple[JointOutage, ...] = Field((), exclude_if=not_)
     shared_terminals: tuple[Terminal, ...] = Field((), exclude_if=not_)
-    split_rule: SplitRule | None = Field(None, exclude_if=not_)
+    split_rule: SplitRule | None = Field(default=None, exclude_if=not_)
     """A part without these has the bytes of earlier releases, and so the same digest."""
 
 

@@ -103,7 +103,7 @@ def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
     stores = RunFolder(record.folder.path).stores()
     identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.histories}
     figures = RunFigures(record, costs, has_case=case.is_known)
-    networks = (part.network for part in (*record.folder.grids, *record.feeders))
+    networks = [*(grid.network for grid in record.folder.grids), *(feeder.network for feeder in record.feeders)]
     terminals = {name for network in networks for terminal in network.terminals for name in terminal.branches}
     for parts in (
         _rows_of_run(record, case),
