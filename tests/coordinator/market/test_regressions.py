@@ -102,8 +102,13 @@ def test_the_cost_of_violated_lines_in_series_is_exact(share: float) -> None:
     check_four_intervals(make_market(STACKED, rules), share)
 
 
-def test_the_error_for_a_price_beyond_fixed_point_names_the_remedy() -> None:
+def test_a_price_beyond_fixed_point_in_an_early_round_does_no_harm() -> None:
     market = make_market(STACKED)
+    check_against_central(market, couple(open_session(market), market))
+
+
+def test_the_error_for_a_price_beyond_fixed_point_names_the_remedy() -> None:
+    market = make_market(STACKED, MarketRules(line_violation_micro_per_mwh=400_000 * MICRO))
     with pytest.raises(FixedPointRangeError, match="lower the line violation price"):
         couple(open_session(market), market)
 
