@@ -30,7 +30,7 @@ def test_a_grid_that_is_solved_centrally_refunds_both_stages_too():
     market = market_of(AREAS | {"c": "B"}, units, {"demand:b": [100], "demand:c": [200]}, lines)
     branches = market.tables["branches"].assign(resistance_pu=0.01)
     market = market.with_tables(branches=branches, actual=hourly({"demand:c": [260]}))
-    both = pd.DataFrame({"id": "both", "kind": "unit", "element": ["oil", "spare"]})
+    both = pd.DataFrame({"id": "both", "kind": ["branch", "unit"], "element": ["bc", "spare"]})
     study = (
         market.with_tables(contingencies=both)
         .with_keys(losses=True, day_ahead=True, security="both")
