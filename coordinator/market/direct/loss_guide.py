@@ -144,8 +144,8 @@ class LossGuide:
         cost = np.full(count, self._penalty_per_mwh)
         cost[:first_step] = curvature.marginal @ response / PER_MWH
         cost[first_step:first_excess] = self._price_per_mwh[free]
-        hessian = sp.csc_matrix(np.triu(response.T * (curvature.rise * POWER_UNIT_W / PER_MWH) @ response))
-        hessian.resize(count, count)
+        upper = sp.coo_matrix(np.triu(response.T * (curvature.rise * POWER_UNIT_W / PER_MWH) @ response))
+        hessian = sp.csc_matrix((upper.data, (upper.row, upper.col)), (count, count))
         arrays = ProgramArrays(cost, matrix, *(row_bounds_w / POWER_UNIT_W), *(bounds_w / POWER_UNIT_W))
         size_w = max(curvature.size_w, LEAST_SIZE_W)
         columns, row_duals = quadratic_optimum(arrays, hessian, size_w, is_hasty=True, equilibrates=False)
