@@ -27,8 +27,9 @@ def price_tolerance(highest_price: Fraction) -> Fraction:
 class ExactCheck:
     """The result of a check. `broken` has the names of the conditions that fail.
 
-    `gap` is an upper bound of cost less optimal cost, or None if a dual is unbounded. `charged_gap` also charges the
-    imbalance of each bus at the absolute value of its price, so it is never below `gap`.
+    `gap` is an upper bound of cost less optimal cost, apart from the power within the tolerance of each bound. It is
+    None if a dual is unbounded. `charged_gap` also charges the imbalance of each bus at the absolute value of its
+    price, so it is never below `gap`.
     """
 
     broken: frozenset[str]
@@ -49,6 +50,13 @@ def _ends_of_steps(problem: Problem) -> list[list[tuple[int, Fraction]]]:
     for converter, bus, ratio in zip(*columns, strict=True):
         ends[buses + converter].append((bus, Fraction(ratio, 1 << 24)))
     return [ends[site] for site in problem.steps.bus.tolist()]
+
+
+def _excused_w(away_w: Fraction | int, low_w: int, high_w: int, most_w: int) -> Fraction | int:
+    """Return the part of a distance from a bound that the manual's pricing run leaves out."""
+    has_both = max(abs(low_w), abs(high_w)) < NO_LIMIT_W
+    range_w = high_w - low_w if has_both else 2 * min(abs(low_w), abs(high_w))
+    return max(min(away_w, most_w, max(range_w // 512, min(range_w // 4, 256))), 0)
 
 
 def exact_check(problem: Problem, clearing: Clearing, slack_w: int = 0) -> ExactCheck:
@@ -111,16 +119,23 @@ def exact_check(problem: Problem, clearing: Clearing, slack_w: int = 0) -> Exact
     cost = Fraction(sum(c * p for c, p in zip(offer_price, accepted, strict=True)) + penalty * sum(violation))
     signed = sum((lam * value for lam, value in zip(price, residual, strict=True)), Fraction(0))
     charged = sum((abs(lam * value) for lam, value in zip(price, residual, strict=True)), Fraction(0))
+    # Without anchors, each step misplaces less than half a watt, and converters a share of the traded power.
+    traded_w = sum(accepted) + sum(map(abs, link))
+    rounding_w = max(len(width) - 1, 0) // 2 + (traded_w >> 22 if len(rounding) > 1 else 0)
+    near_w = rules.most_miss_w if 0 in width else min(rounding_w, rules.most_miss_w)
     gap = signed + sum((abs(value) * 2 * ANGLE_BOX_RAD for value in miss), Fraction(0))
     for step_ends, quantity, most, offered in zip(ends_of_step, accepted, width, offer_price, strict=True):
         margin = offered - sum((ratio * price[bus] for bus, ratio in step_ends), Fraction(0))
         gap += margin * quantity - min(Fraction(0), margin) * most
+        gap -= abs(margin) * _excused_w(quantity if margin > 0 else most - quantity, 0, most, near_w)
     for (head, tail), quantity, least, most in zip(link_ends, link, link_low, link_high, strict=True):
         value = price[tail] - price[head]
         gap += max(value * least, value * most) - value * quantity
+        gap -= abs(value) * _excused_w(most - quantity if value > 0 else quantity - least, least, most, near_w)
     for mu, power, least, most, missed in zip(shadow, flow, low, high, violation, strict=True):
         limit = least if mu > 0 else most
         if mu and (abs(limit) >= NO_LIMIT_W or abs(mu) > penalty):
             return ExactCheck(frozenset(broken), None, None, cost)
         gap += mu * (power - limit) + penalty * missed if mu else Fraction(penalty * missed)
+        gap -= abs(mu) * _excused_w(round(power) - least if mu > 0 else most - round(power), least, most, near_w)
     return ExactCheck(frozenset(broken), gap, gap - signed + charged, cost)
