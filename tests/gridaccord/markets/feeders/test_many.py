@@ -333,3 +333,27 @@ def test_workers_change_no_result_even_if_one_is_lost_between_a_curve_and_its_di
     here = given.simulate(workers=1)
     for table in ("dispatch", "prices", "payments", "voltages"):
         pd.testing.assert_frame_equal(getattr(spread, table), getattr(here, table), check_exact=True)
+
+
+@pytest.mark.parametrize("far_mwh", [0.004, 0.04])
+@pytest.mark.parametrize("rating_mw", [0.0201, 0.0227])
+def test_a_store_that_makes_up_for_a_watt_on_another_line_sets_no_price_there(lane, rating_mw, far_mwh):
+    """Both batteries sell at 120 for three hours, and the one at `side` fills its line in two of them.
+
+    A watt at `far` raises the voltage, and so lowers that line's current by a hundredth of a watt.
+    """
+    for name, row in (
+        ("buses.csv", "side,0.4,0.003"),
+        ("branches.csv", f"third,near,side,0.6,0.2,{rating_mw}"),
+        ("ac/buses.csv", "side,0,0.9,1.1"),
+    ):
+        (lane / name).write_text(f"{LANE[name].replace('0.95,1.04', '0.9,1.1')}{row}\n", encoding="utf-8")
+    full = BATTERY | {"initial": 1}
+    stores = [
+        full | {"energy_mwh": far_mwh, "power_mw": 0.75 * far_mwh},
+        full | {"name": "c", "bus": "lane-*-side", "energy_mwh": 0.064},
+    ]
+    feeders = [{"case": lane, "buses": ["town"]}]
+    case = over_days(lane, "15:00", "h", [150, 150, 150, 50])
+    result = ga.Study(case, feeders=feeders, batteries=stores, voltage=True).simulate(workers=1)
+    assert result.prices.to_numpy()[:3] == pytest.approx(120, abs=0.01)
