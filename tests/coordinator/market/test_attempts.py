@@ -1,5 +1,9 @@
 """The attempts of the solver, in the market's programs and in those of plans."""
 
+import signal
+import threading
+
+import highspy
 import numpy as np
 import pytest
 import scipy.sparse as sp
@@ -51,3 +55,15 @@ def test_the_error_lists_the_failed_attempts(monkeypatch, cost):
     run_only_if(monkeypatch, lambda *_: False)
     with pytest.raises(SolverError, match="simplex: Not Set; ipm: Not Set"):
         cost(100.0)
+
+
+def test_ctrl_c_ends_a_search_that_would_take_hours():
+    """A market split problem: 50 switches must divide each of 6 sums into halves."""
+    weights = np.random.default_rng(0).integers(0, 100, (6, 50)).astype(np.float64)
+    halves = weights.sum(axis=1) // 2
+    program = LinearProgram(np.zeros(50), sp.csc_matrix(weights), halves, halves, np.zeros(50), np.ones(50))
+    program.limit_time(100)
+    threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
+    with pytest.raises(KeyboardInterrupt):
+        program.search(np.arange(50), 10**9)
+    assert program._highs.getModelStatus() == highspy.HighsModelStatus.kInterrupt
