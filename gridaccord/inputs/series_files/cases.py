@@ -24,6 +24,7 @@ from gridaccord.inputs.series_files.units import (
     likely_prices,
     powers_mw,
     price_unit_in,
+    unit_for_each_mw,
     unit_warnings,
 )
 from gridaccord_base.diagnostics import Diagnostic, without
@@ -218,13 +219,14 @@ def _parsed(content: bytes, keys: str) -> _Reading:
 def _converted(column: Column, entry: SeriesFile) -> FloatArray:
     """Return the values in the unit of their quantity."""
     if is_power(entry.element):
-        return powers_mw(column, entry)
+        unit = entry.unit or (unit_for_each_mw(column) if entry.per_mw else None)
+        return powers_mw(column, entry.model_copy(update={"unit": unit}))
     if entry.element in ("min_mwh", "max_mwh"):
         return energies_mwh(column, entry)
     if entry.unit:
         raise column.table.error(None, f"{entry.element} is no power or energy", "give a `scale` instead of `unit`")
-    if entry.element == _PRICE and (unit := price_unit_in(column.label)):
-        return column.values * PER_MWH[unit]
+    if entry.element == _PRICE and (price_unit := price_unit_in(column.label)):
+        return column.values * PER_MWH[price_unit]
     if unit_in(column.label) not in (None, unit_in(entry.element)):
         raise column.table.error(None, f"{column.label!r} is not in the unit of {entry.element}", "convert it")
     return column.values

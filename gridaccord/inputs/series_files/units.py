@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Literal
 
 from gridaccord.inputs.meter_files.units import unit_in
 from gridaccord.inputs.series_files import codes
@@ -19,6 +20,7 @@ PER_MWH = {"per_kwh": 1000, "cents_per_kwh": 10, "per_mwh": 1}
 _PER_MW = {"w": 1e6, "kw": 1e3, "mw": 1.0, "gw": 1e-3}
 _RATIO = re.compile(r"(?i)(?<![a-z])((eur|usd|gbp|per)[ _][kmg]?w|[kmg]?wh? ?/ ?m)|/ ?[kmg]?wh\b")
 """A price, or a power for each square metre."""
+_ENERGY = re.compile(r"(?i)(?<![a-z])[kmg]?w[ ·]?h(?![a-z]| ?/ ?h\b)")
 _PRICE = re.compile("price|preis|prix|prijs|pris|[km]wh")
 _CURRENCIES = frozenset(
     re.findall(
@@ -72,6 +74,11 @@ def powers_mw(column: Column, form: PowerFormat, usual_unit: str | None = None) 
         problem = f"{column.label!r} is an energy, but the times do not show how long each period is"
         raise column.table.error(None, problem, "give equal steps, or the columns `start` and `end`")
     return values * (SECONDS_PER_HOUR / (column.periods.until_s - column.periods.from_s))
+
+
+def unit_for_each_mw(column: Column) -> Literal["MW", "MWh"]:
+    """Return the unit of values that are given for each MW. In kWh/kWp, the prefix cancels, but the hours stay."""
+    return "MWh" if _ENERGY.search(column.label) else "MW"
 
 
 def energies_mwh(column: Column, form: PowerFormat) -> FloatArray:

@@ -76,3 +76,13 @@ def test_a_study_of_the_sizes_repeats_the_cost_of_the_search(tmp_path):
     benefit = gridaccord("study", sizing["scenario"], *options, "--benefit", "-o", tmp_path / "benefit", "--json").json
     assert benefit["effects"]["total_cost"]["with"] == pytest.approx(10_950_000)
     assert benefit["benefit"] == pytest.approx(164_250_000)
+
+
+@pytest.mark.parametrize(("header", "value"), [("yield [kWh/kWp]", 0.2), ("power [kW/kWp]", 0.4), ("share", 0.4)])
+def test_a_yield_for_each_kw_is_the_energy_of_its_period(tmp_path, header, value):
+    times = (f"2030-05-01T{clock}Z" for clock in ("00:00", "00:30", "01:00", "01:30"))
+    (tmp_path / "wind.csv").write_text(f"time,{header}\n" + "".join(f"{time},{value}\n" for time in times))
+    entry = {"file": tmp_path / "wind.csv", "element": "available", "id": "east", "per_mw": True}
+    sizing = ga.Study(WEAK, candidates=[wind("east")], series=[entry]).size(workers=1)
+    assert sizing.total_cost == pytest.approx(BEST_COST)
+    assert "series-in-other-unit" not in codes_of(sizing.diagnostics)
