@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import hashlib
 import json
 import secrets
@@ -33,6 +32,7 @@ from gridaccord.web.holders import Series
 from gridaccord.web.visitor import Eventful, LinkError, Visitor
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of, printable
+from topology.tables.text import write_rows
 
 
 def consent() -> None:
@@ -124,7 +124,7 @@ def read(
         raise LinkError("the meter has no readings in this period; try again when the supplier has them")
     (output / "readings.jsonl").write_text("".join(lines), encoding="utf-8")
     with (output / "readings.csv").open("w", encoding="utf-8", newline="") as stream:
-        csv.writer(stream, lineterminator="\n").writerows(_table([readings[key] for key in sorted(readings)], events))
+        write_rows(stream, _table([readings[key] for key in sorted(readings)], events))
     count = count_of(len(readings), "[reading|readings]")
     echo(f"{output / 'readings.csv'}: {count}, proven on the chain {reader.chain_id.hex()}")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
@@ -37,7 +36,7 @@ from topology.grid import (
     ReactiveData,
     Resource,
 )
-from topology.tables.text import as_text
+from topology.tables.text import write_rows
 from topology.validation import Element, has_unusual_converter, label, validate
 
 _BUS_CELLS = attrgetter(
@@ -123,9 +122,8 @@ def _without_blank_columns(
 
 def _write(file: Path, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
     with file.open("w", encoding="utf-8", newline="") as stream:
-        writer = csv.writer(stream, lineterminator="\n")
-        writer.writerow(columns)
-        writer.writerows(map(_cell_text, row) for row in rows)
+        write_rows(stream, [columns])
+        write_rows(stream, (map(_written, row) for row in rows))
 
 
 def _cells(name: str, elements: Iterable[Element]) -> Iterable[Sequence[_Cell]]:
@@ -184,14 +182,13 @@ def _branch_cells(branch: Branch) -> Sequence[_Cell]:
     return (*before, *branch.ratings, *reverse, *after)
 
 
-def _cell_text(cell: _Cell) -> str:
+def _written(cell: _Cell) -> str | float:
     match cell:
         case None:
             return ""
         case bool():
             return "true" if cell else "false"
         case str():
-            return as_text(cell)
+            return cell
         case _:
-            # repr is the shortest text that reads back as the same number.
-            return repr(float(cell))
+            return float(cell)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import csv
 import logging
 import re
 import unicodedata
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TextIO
 
 from gridaccord_base.diagnostics import Diagnostic
 from topology import codes
@@ -91,6 +93,12 @@ def decoded(content: bytes, source: str, notation: Notation) -> Decoded:
 def as_text(cell: str) -> str:
     """Return a cell for CSV output. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
     return f"'{cell}" if _FORMULA.match(cell) else cell
+
+
+def write_rows(stream: TextIO, rows: Iterable[Iterable[object]]) -> None:
+    """Write rows of a CSV file, in which no text is a formula. Give numbers as numbers."""
+    guarded = ([as_text(cell) if isinstance(cell, str) else cell for cell in row] for row in rows)
+    csv.writer(stream, lineterminator="\n").writerows(guarded)
 
 
 def cleaned(cell: str) -> str:

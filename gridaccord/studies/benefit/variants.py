@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -17,6 +16,7 @@ from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, w
 from gridaccord.studies.refilling import with_first_energy_kept
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
+from topology.tables.text import write_rows
 
 
 class Variant(NamedTuple):
@@ -179,5 +179,5 @@ def _equal_keys(
         with file.open("w", encoding="utf-8", newline="") as stream:
             copies = base[0].feeder_copies
             rows = ((bus.id, region_of_site[bus.id]) for bus in base[1].grid.buses if bus.area not in copies)
-            csv.writer(stream).writerows([("bus", "region"), *rows])
+            write_rows(stream, [("bus", "region"), *rows])
         yield "regions", str(file)

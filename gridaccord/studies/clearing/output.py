@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import csv
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from importlib.metadata import version
+from math import isfinite
 from operator import itemgetter
 from pathlib import Path
 from types import TracebackType
@@ -19,7 +19,7 @@ from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.release import release
 from gridaccord_base.stamps import Format
-from topology.tables.text import as_text
+from topology.tables.text import write_rows
 
 _FORMAT = Format("study")
 _Cell = str | int | float | None
@@ -47,14 +47,13 @@ class ResultFolder:
     def __enter__(self) -> Self:
         self._path.mkdir(parents=True, exist_ok=True)
         with ExitStack() as opened:
-            streams = {
+            self._streams = {
                 name: opened.enter_context((self._path / f"{name}.csv").open("x", encoding="utf-8", newline=""))
                 for name in self._columns
             }
             self._files = opened.pop_all()
-        self._writers = {name: csv.writer(stream, lineterminator="\n") for name, stream in streams.items()}
         for name, columns in self._columns.items():
-            self._writers[name].writerow(columns.split())
+            write_rows(self._streams[name], [columns.split()])
         return self
 
     def __exit__(
@@ -75,15 +74,15 @@ class ResultFolder:
             "outages": result.outages,
         }
         cells = {name: map(itemgetter(*COLUMNS[name].split()[1:]), rows) for name, rows in tables.items()}
-        for name, writer in self._writers.items():
+        for name, stream in self._streams.items():
             rows = cells.get(name) or more.get(name, ())
-            writer.writerows([result.interval.time, *map(_text, row)] for row in rows)
+            write_rows(stream, ([result.interval.time, *map(_written, row)] for row in rows))
         self._count += 1
 
     def add_table(self, name: str, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
         """Write a table that only some studies have."""
         with (self._path / f"{name}.csv").open("x", encoding="utf-8", newline="") as stream:
-            csv.writer(stream, lineterminator="\n").writerows([columns, *([*map(_text, row)] for row in rows)])
+            write_rows(stream, [columns, *(map(_written, row) for row in rows)])
         self._tables.append(name)
 
     def finish(
@@ -108,12 +107,10 @@ class ResultFolder:
         (self._path / "manifest.json").write_text(text + "\n", encoding="utf-8")
 
 
-def _text(cell: _Cell) -> str:
-    """Return the text of a cell. Six decimals show every watt and every micro-unit."""
-    if cell is None:
-        return ""
+def _written(cell: _Cell) -> _Cell:
+    """Return a cell as it is written. Six decimals show every watt and every micro-unit."""
     # Adding zero turns -0.0 into 0.0.
-    return f"{round(cell, 6) + 0.0:.6f}" if isinstance(cell, float) else as_text(str(cell))
+    return f"{round(cell, 6) + 0.0:.6f}" if isinstance(cell, float) and isfinite(cell) else cell
 
 
 def _now() -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
@@ -28,6 +29,7 @@ from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of
 from topology.grid import Case
+from topology.tables.text import write_rows
 
 SUMMARY = "sizing.json"
 SIZED_SCENARIO = "sized.yaml"
@@ -131,7 +133,10 @@ def _progress(say: Callable[[str], None], years: int) -> Callable[[Bounds, int],
 def _write(sizing: Sizing, folder: Path) -> None:
     """No file can name a case in memory, so such a study gets no scenario."""
     replace_file(folder / SUMMARY, json_text(sizing.summary(), indent=2, allow_nan=False).encode() + b"\n")
-    replace_file(folder / PRICES, sizing.prices.to_csv().encode())
+    prices = io.StringIO()
+    write_rows(prices, [[*sizing.prices.index.names, *sizing.prices.columns]])
+    write_rows(prices, ([*index, *row] for index, *row in sizing.prices.itertuples(name=None)))
+    replace_file(folder / PRICES, prices.getvalue().encode())
     if sizing.scenario.held_case is None:
         keys = sizing.scenario.model_dump(mode="json", exclude_defaults=True)
         replace_file(folder / SIZED_SCENARIO, yaml.safe_dump(keys, sort_keys=False, allow_unicode=True).encode())
