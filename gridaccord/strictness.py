@@ -35,6 +35,7 @@ RETIRED_CODES = {
     "price-set-by-rounding": "before 0.11.0, an offer of a few watts could set the price",
     "reactive-power-in-price": "before 0.11.0, a unit shared its price with the reactive load at its bus",
     "readings-need-amendments": "before protocol version 4, a chain took no substitute values",
+    "sizes-idle-line": "before 0.11.0, a search for sizes secured outages that split the chosen grid",
     "store-outside-plan": "before protocol version 7, a plan took the power of some stores as given",
     "store-price-in-feeder": "before 0.11.0, a parent's price could ignore a store behind a full line",
     "stores-inside-limit": "before 0.11.0, a limit had no price if stores stopped just short of it",

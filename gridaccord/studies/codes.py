@@ -255,12 +255,6 @@ YEAR_WITHOUT_SERIES = Code(
     "give each year the same series",
     is_note=True,
 )
-SIZES_IDLE_LINE = Code(
-    "sizes-idle-line",
-    Kind.EVENT,
-    "the outage of a line splits the chosen grid, so the search keeps that line idle, but a later study does not",
-    "to accept that outage, list the other outages under `security`",
-)
 SIZES_USE_FIRST_ENERGY = Code(
     "sizes-use-first-energy",
     Kind.INEXACT_RESULT,

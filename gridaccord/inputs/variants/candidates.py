@@ -56,7 +56,7 @@ class CandidateEntry(Change):
     yearly_cost_per_mw: Annotated[float, Field(ge=0, le=1e15, allow_inf_nan=False)]
     """The annuity and upkeep of each new MW. For a store, it includes the capacity that comes with a MW."""
     least_mw: Amount | None = None
-    """The smallest size. Without this key, a new element need not be built, and another keeps its size."""
+    """The smallest size. By default, this is the existing size. Below that, each closed MW saves its yearly cost."""
     module_mw: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
     """Builds only whole modules of this size. A module below one watt is none, because a market counts whole watts."""
     circuits: bool = False
@@ -138,8 +138,7 @@ def at_case_sizes(
             )
             place = f"series[{numbers[number] if numbers else number}]"
             raise ConfigurationError(f"{place}: {problem}; give the size as `scale` instead")
-        unit = entry.unit or ("MW" if entry.per_mw and entry.element in _POWERS else None)
-        scaled.append(entry.model_copy(update={"scale": entry.scale * sizes.get(number, 1.0), "unit": unit}))
+        scaled.append(entry.model_copy(update={"scale": entry.scale * sizes.get(number, 1.0)}))
     return scaled
 
 
@@ -293,10 +292,15 @@ def _candidate(case: Case, entry: CandidateEntry) -> Candidate:
         problem = f"{entry.kind} {entry.id} has {f'{existing_mw:,g} MW' if existing_mw > 0 else 'no size'} already"
         raise GridError("", "", problem, f"give a higher {_SIZE_KEYS[entry.kind][0]}, or add a new {entry.kind}")
     module_mw = entry.module_mw or 0.0
-    if module_mw > entry.largest_mw * (1 + _ROUNDING_SHARE) - existing_mw:
-        problem = f"no module fits between {existing_mw:,g} MW and the largest size of {entry.largest_mw:,g} MW"
+    # Below its existing size, a plant or link saves its yearly cost for each MW that is closed.
+    least_mw = existing_mw if entry.least_mw is None else entry.least_mw
+    if entry.kind == "line" and least_mw < existing_mw * (1 - _ROUNDING_SHARE):
+        problem = f"line {entry.id} has {existing_mw:,g} MW, and a search cannot take down an existing line"
+        raise GridError("", "", problem, "raise least_mw, or remove the line under `changes` and add a new one")
+    lowest_mw = min(least_mw, existing_mw)
+    if module_mw > entry.largest_mw * (1 + _ROUNDING_SHARE) - lowest_mw:
+        problem = f"no module fits between {lowest_mw:,g} MW and the largest size of {entry.largest_mw:,g} MW"
         raise GridError("", "", problem, f"lower module_mw, or raise {_SIZE_KEYS[entry.kind][0]}")
-    least_mw = max(entry.least_mw or 0.0, existing_mw)
     is_optional = entry.add == "line" and not least_mw
     assert entry.kind != "bus"
     return Candidate(

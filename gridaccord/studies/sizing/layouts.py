@@ -3,9 +3,11 @@
     limit    weights @ flows <= room, or room * size for the rating of a candidate
     circuit  |flow - susceptance * angle difference| <= detour * (1 - switch)
 
-These rows hold in the intact grid, and after each outage. An outage is secured unless it splits the grid even with all
-candidates. The `detour` is the big M: the shortest path between a circuit's ends over lines that exist in any plan,
-each as long as its largest angle (Moulin, Poss and Sagastizabal, Transmission expansion planning with re-design, 2010).
+The `detour` is the big M: the shortest path between a circuit's ends over lines that exist in any plan, each as long
+as its largest angle (Moulin, Poss and Sagastizabal, Transmission expansion planning with re-design, 2010).
+
+These rows hold in the intact grid, and after each outage. As in the market, an outage that splits the chosen grid is
+not secured. So if only candidates bypass a failing line, its rows **lapse** unless such a bypass is built.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import FlowSums
 from coordinator.market.outages import OutageFactors
 from gridaccord_base.grouping import grouped
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, component_labels
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
@@ -54,7 +56,7 @@ class LimitTable(NamedTuple):
 class Layout:
     """The `periods` whose networks differ only in their limits. `circuits` has the branches that need not be built.
 
-    `outages` has the failing branches of each state. The first state is the intact grid.
+    `outages` has the failing branches of each state that some plan secures. The first state is the intact grid.
     """
 
     def __init__(
@@ -68,17 +70,13 @@ class Layout:
         self.circuits = np.array([*optional], np.int64)
         self.switches = np.array([line.switch for line in optional.values()], np.int64)
         self.switch_on = np.array([line.switch_on for line in optional.values()])
-        self._most_mw = most_mw + np.abs(network.shift_flow_w).sum() / W_PER_MW
+        self.most_mw = most_mw + np.abs(network.shift_flow_w).sum() / W_PER_MW
         self.outages = [np.zeros(0, np.int64)]
         normal_mw = _room_mw([(one.flow_max_w, one.flow_min_w) for one in networks])
         self._intact = self._intact_table(networks, normal_mw)
         self._largest_mw = [normal_mw.max(axis=1)]
         if network.security is not None:
-            secured = OutageFactors.of(network)
-            self.outages += (
-                *np.flatnonzero(secured.security.can_fail)[:, None],
-                *(one.lines for one in secured.joints),
-            )
+            self.outages += secured_outages(network)
             securities = filter(None, (one.security for one in networks))
             emergency_mw = _room_mw([(one.flow_max_w, one.flow_min_w) for one in securities])
             self._emergency = self._branch_table(emergency_mw)
@@ -88,12 +86,23 @@ class Layout:
     def limits(self, state: int) -> LimitTable:
         return self._emergency if state else self._intact
 
+    def ratings(self, state: int) -> FloatArray:
+        """Return the larger room of each circuit's two directions, by circuit and interval."""
+        room = self.limits(state).room
+        return np.asarray(np.maximum(room[self.circuits], room[self.circuits + self.network.branch_count]))
+
+    def firm_parts(self, state: int) -> IntArray:
+        """Return for both ends of each branch the number of its part, in the grid without any circuit."""
+        ends = np.array([self.network.from_bus, self.network.to_bus])
+        near, far = np.delete(ends, np.append(self.circuits, self.outages[state]), axis=1)
+        return np.asarray(component_labels(near, far, self.network.bus_count)[ends])
+
     def detours_mw(self, state: int) -> FloatArray:
         """Return the most that each circuit would carry at the angles of a grid that lacks it."""
         network = self.network
         susceptance = np.abs(network.susceptance_w_per_rad) / W_PER_MW
         shift_mw = np.abs(network.shift_flow_w) / W_PER_MW
-        flow_mw = self._largest_mw[state > 0].reshape(2, -1).max(axis=0).clip(1e-9, self._most_mw)
+        flow_mw = self._largest_mw[state > 0].reshape(2, -1).max(axis=0).clip(1e-9, self.most_mw)
         angles_rad = (flow_mw + shift_mw) / susceptance
         ends = np.sort([network.from_bus, network.to_bus], axis=0).T.tolist()
         ascending = np.argsort(angles_rad).tolist()
@@ -116,7 +125,7 @@ class Layout:
         for branch, line in self._lines.items():
             for row in (branch, count + branch):
                 if line.switch >= 0 and np.isinf(room[row]).any():
-                    room[row] = np.minimum(room[row], self._most_mw) / line.switch_on
+                    room[row] = np.minimum(room[row], self.most_mw) / line.switch_on
                     scaled_by[row] = line.switch
                 elif np.isfinite(room[row]).any():
                     room[row] /= line.case_mw
@@ -139,6 +148,12 @@ class Layout:
             room.append(_room_mw([sums.bounds_w(one)[::-1] for one in networks]))
         constant = np.full(sum(map(len, room[1:])), -1)
         return LimitTable(sp.csr_matrix(sp.vstack(weights)), np.vstack(room), np.append(table.scaled_by, constant))
+
+
+def secured_outages(network: DcNetwork) -> list[IntArray]:
+    """Return the failing branches of each outage that the market secures in a network with `security`."""
+    secured = OutageFactors.of(network)
+    return [*np.flatnonzero(secured.security.can_fail)[:, None], *(joint.lines for joint in secured.joints)]
 
 
 def layouts_of(networks: Sequence[DcNetwork], lines: Sequence[SizedLine], most_mw: float) -> Iterator[Layout]:

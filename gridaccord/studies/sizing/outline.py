@@ -158,7 +158,8 @@ class Outline:
         flow = sp.hstack([sp.diags(is_firm * 1.0) @ by_angle, of_circuits])
         leaving_mw = network.incidence.T @ (shift_mw * is_firm)
         fed = np.arange(network.bus_count), injections, -1.0
-        program.rows([_entries(network.incidence.T @ flow, first), fed], -leaving_mw, -leaving_mw)
+        balance = [_entries(network.incidence.T @ flow, first), fed, *_add_lapse(program, layout, state)]
+        program.rows(balance, -leaving_mw, -leaving_mw)
         weights, room, scaled_by = layout.limits(state)
         hours = self._year.hours[layout.periods[places]]
         room = room[:, places] @ (hours / hours.sum())
@@ -173,6 +174,37 @@ class Outline:
         for sign in (1.0, -1.0):
             entries = [(rows, flows[tied], sign), _entries(-sign * by_angle[circuits[tied]], first), switched]
             program.rows(entries, -np.inf, detours_mw + sign * shift_mw[circuits[tied]])
+
+
+def _add_lapse(program: Formulation, layout: Layout, state: int) -> list[Entries]:
+    """Let the failing lines keep their flows if they would split the grid. Return their entries in the buses' balances.
+
+    For each failing line, every firm part gets a side between 0 and 1, and a built circuit joins equal sides. So the
+    line's two ends can be on different sides just if no bypass is built.
+    """
+    failing = layout.outages[state]
+    near, far = layout.firm_parts(state)
+    splitting = failing[near[failing] != far[failing]]
+    if not splitting.size:
+        return []
+    sides = program.columns(np.zeros((len(splitting), max(near.max(), far.max()) + 1)), 1)
+    kept = program.columns(np.full(len(failing), -np.inf), np.inf)
+    works = ~np.isin(layout.circuits, failing)
+    circuits = layout.circuits[works]
+    rows = np.arange(len(circuits))
+    built = rows, layout.switches[works], 1 / layout.switch_on[works]
+    each = np.arange(len(failing))
+    room = [
+        (each, own[part[line]], sign * layout.most_mw)
+        for own, line in zip(sides, splitting, strict=True)
+        for part, sign in ((near, -1.0), (far, 1.0))
+    ]
+    for sign in (1.0, -1.0):
+        for own in sides:
+            joined = (rows, own[near[circuits]], sign), (rows, own[far[circuits]], -sign)
+            program.rows([*joined, built], -np.inf, np.ones(len(rows)))
+        program.rows([(each, kept, sign), *room], -np.inf, np.zeros(len(each)))
+    return [_entries(sp.csr_matrix(layout.network.incidence)[failing].T, kept[0])]
 
 
 def _entries(matrix: sp.csr_matrix | sp.csc_matrix, first_column: int) -> Entries:

@@ -126,8 +126,6 @@ def sizing_of(
     assert last.cost is not None and last.gap is not None, "a search ends with allowed sizes"  # noqa: PT018
     hours = float(np.dot(inputs.weights, [year.hours for year in facts]))
     penalty = float(np.dot(inputs.weights, [cut.penalty for cut in cuts]))
-    idle = [*dict.fromkeys(line for cut in cuts for line in cut.idle_lines)]
-    problem = "[line stays|lines stay] idle in the search, because [its|their] outage would split the chosen grid"
     of_markets = {
         f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
         for year, of_year in zip(inputs.years, facts, strict=True)
@@ -137,7 +135,6 @@ def sizing_of(
     in_weather = inputs.in_weather[likeliest].with_series_at(Path.resolve)
     diagnostics = (
         *_of_search(inputs, table, last.gap, penalty, abs(last.cost)),
-        *([codes.SIZES_IDLE_LINE.counted(problem, idle, codes.SIZES_IDLE_LINE.remedy)] if idle else ()),
         *_of_model(inputs, facts, years, hours),
         *_of_weather(scenario, in_weather, inputs.years[likeliest].name, len(inputs.years)),
         *merged(of_markets),

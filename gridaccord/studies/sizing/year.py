@@ -88,8 +88,6 @@ class Cut(NamedTuple):
     used: FloatArray
     shed_mwh: float
     penalty: float
-    idle_lines: Sequence[str]
-    """These lines carry nothing, because their outage would split the grid."""
     packed: bytes
     """The `table`, in millionths. A search keeps it for all rounds."""
 
@@ -184,11 +182,8 @@ class SizedYear:
             self._outline.learn(margins.lmp, periods, states, margins.shadow_prices)
         cost = margins.cost + margins.shed_mwh * (self.facts.lost_load_per_mwh - shed_price)
         table = np.hstack([margins.lmp, self._circuit_flows_mw(margins.injection_mw)])
-        idle = [line for grid in self._grids for line in grid.idle_lines]
         packed = zlib.compress(np.rint(table * MICRO).astype(np.int64).tobytes(), 1)
-        return Cut(
-            margins.cost, cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty, idle, packed
-        )
+        return Cut(margins.cost, cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty, packed)
 
     def block(self, most_branches: int) -> Block:
         assert self._outline, "only a search among circuits needs outlines"

@@ -72,15 +72,44 @@ def test_a_third_circuit_secures_two():
 
 
 def test_a_new_circuit_can_fail_too():
-    """Only new circuits reach the town. One of them would carry 80 MW, but could not be lost."""
+    """Only new circuits reach the town. The market secures two of them against each other, but not a single one."""
     new = {"add": "line", "id": "new", "from_bus": "a", "to_bus": "c", "reactance_pu": 0.1, "circuits": True} | CIRCUIT
-    study = ga.Study(case_of(80), candidates=[new | {"rating_mw": 300}], security="n-1")
-    assert study.size().sizes == {"new": 200}
-    alone = ga.Study(
-        case_of(80), candidates=[new | {"rating_mw": 200, "least_mw": 100, "yearly_cost_per_mw": 1e6}], security="n-1"
-    ).size()
-    assert alone.operating_cost == pytest.approx(80 * 50 * 8760)
-    assert raised("sizes-idle-line", alone.diagnostics).subjects == ("new",)
+    for demand_mw, size_mw in ((80, 100), (150, 300)):
+        sizing = ga.Study(case_of(demand_mw), candidates=[new | {"rating_mw": 300}], security="n-1").size()
+        assert sizing.sizes == {"new": size_mw}
+        assert sizing.operating_cost == pytest.approx(demand_mw * 10 * 8760)
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        {"change": "line", "id": "ac", "rating_mw": 400, "module_mw": 200, "circuits": True},
+        {"add": "line", "id": "new", "from_bus": "a", "to_bus": "c", "reactance_pu": 0.12, "rating_mw": 100},
+    ],
+    ids=["twin", "other route"],
+)
+def test_a_candidate_beside_a_radial_line_is_not_built_only_to_secure_it(entry):
+    sizing = ga.Study(case_of(150, ("ac", 0.1, 200)), candidates=[CIRCUIT | entry], security="n-1").size()
+    assert sizing.investment_cost == 0
+    assert sizing.total_cost == pytest.approx(150 * 10 * 8760) == sizing.lower_bound
+
+
+def test_a_listed_line_means_its_new_circuits_too():
+    """One new circuit would carry all 400 MW, but its outage would leave only 200."""
+    entry = {"change": "line", "id": "ac1", "rating_mw": 900, "module_mw": 400, "reactance_pu": 0.025, "circuits": True}
+    case = case_of(400, ("ac1", 0.1, 100), ("ac2", 0.1, 100))
+    sizing = ga.Study(case, candidates=[CIRCUIT | entry], security=["ac1", "ac2"]).size()
+    assert sizing.total_cost == pytest.approx(400 * 10 * 8760 + 800 * 10_000)
+
+
+def test_an_idle_plant_is_closed_but_no_line():
+    closing = {"least_mw": 0, "yearly_cost_per_mw": 60_000}
+    sizing = ga.Study(PAIR, candidates=[{"change": "unit", "id": "dear", "max_mw": 500} | closing]).size()
+    assert sizing.sizes == {"dear": 0}
+    assert sizing.total_cost == pytest.approx(150 * 10 * 8760 - 500 * 60_000)
+    assert "dear" not in ga.Study(sizing.scenario).simulate().dispatch
+    with pytest.raises(ga.GridAccordError, match="cannot take down an existing line"):
+        ga.Study(PAIR, candidates=[{"change": "line", "id": "ac1", "rating_mw": 200} | closing]).size()
 
 
 @pytest.mark.parametrize(
@@ -163,7 +192,10 @@ def test_the_plan_is_the_best_that_a_market_can_try(seed, monkeypatch):
     """With small outlines, cuts must close the gap."""
     if seed % 3 == 1:
         monkeypatch.setattr(search, "_OUTLINED_BRANCHES", 1)
-    case, keys, choices = random_study(seed)
+    assert_is_the_best_plan(*random_study(seed))
+
+
+def assert_is_the_best_plan(case, keys, choices):
     sizing = ga.Study(case, **keys).size()
     costs = {}
     for sizes in itertools.product(*choices):
@@ -172,6 +204,31 @@ def test_the_plan_is_the_best_that_a_market_can_try(seed, monkeypatch):
     assert sizing.total_cost == pytest.approx(costs[tuple(sizing.sizes.values())], rel=1e-5)
     assert sizing.total_cost == pytest.approx(min(costs.values()), rel=1e-4)
     assert sizing.gap <= 1e-4
+
+
+def radial_study(seed):
+    """Return a chain of towns, in which only candidates close a loop."""
+    draw = np.random.default_rng(seed)
+    chain = [(name, draw.uniform(0.1, 0.3), draw.choice([60, 100, 150])) for name in ("ab", "bd", "dc")]
+    case = case_of(draw.choice([80, 140, 220]), *chain)
+    if seed % 3 == 0:
+        branches = (*(replace(line, outage_group="tower") for line in case.grid.branches[:2]), case.grid.branches[2])
+        case = replace(case, grid=replace(case.grid, branches=branches))
+    candidates = [
+        {"add": "line", "id": f"new {ends}", "from_bus": ends[0], "to_bus": ends[1], "reactance_pu": 0.2}
+        | {"rating_mw": 100, "module_mw": 100, "yearly_cost_per_mw": draw.uniform(1e3, 1e5)}
+        for ends in draw.choice(["ab", "ad", "ac", "bc", "bd", "dc"], 4, replace=False).tolist()
+    ]
+    return case, {"candidates": candidates, "security": "n-1"}, [(0, 100)] * 4
+
+
+@pytest.mark.sample(2, keep=[0, 1])
+@pytest.mark.parametrize("seed", range(24))
+def test_the_plan_secures_just_the_outages_of_its_own_market(seed, monkeypatch):
+    """The least of all plans is also the law that one more candidate never raises the cost."""
+    if seed % 2:
+        monkeypatch.setattr(search, "_OUTLINED_BRANCHES", 1)
+    assert_is_the_best_plan(*radial_study(seed))
 
 
 def test_a_free_size_beside_circuits_earns_its_cost():
@@ -235,3 +292,11 @@ def test_the_page_says_what_a_whole_circuit_earns(tmp_path):
     text, complaints = opened(tmp_path / "out/benefit.html", tmp_path / "browser")
     assert complaints == []
     assert "Prices need not make a whole circuit earn its cost" in text.partition("<script")[0]
+
+
+def test_the_name_of_a_bus_is_no_formula_in_the_prices(tmp_path):
+    case = replace(PAIR, grid=replace(PAIR.grid, buses=(*PAIR.grid.buses, Bus("=1+1"))))
+    ga.Study(case, candidates=[{"change": "line", "id": "ac1", "rating_mw": 200} | CIRCUIT]).size(output=tmp_path)
+    header, first, _ = (tmp_path / "prices.csv").read_text().splitlines()
+    assert header == "weather_year,time,a,c,'=1+1"
+    assert first.startswith(",2030-05-01 00:00:00+00:00,10.0,10.0,")
