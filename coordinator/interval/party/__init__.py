@@ -19,6 +19,7 @@ border_losses   the losses of an excluded region on its ends of tie-lines, and t
 absence         the intervals that a region has missed, and those that it sits out
 marks_before_v10  marks the bills with a gap or a deviation, in the intervals without a sheet
 resumption      what a restored region must change to agree with the hub again
+sealed_start    hides the result of a rehearsal from all but the region's validators
 region_party    a region's messages and schedule
 hub_party       a hub validator's proposals, and its checks of other proposals
 rounds_before_v9  finds an interval that was in flight when its chains were lifted
@@ -27,6 +28,7 @@ rounding        compares messages, allowing for rounding differences between mac
 patience        decides when a region stops waiting for the hub
 own_grid        a region's grid in each interval, and its summary for the hub
 region_duty     finds the statements that a region's validator must sign next
+rehearsal       leaders go through the rounds without blocks, so that the chain needs only one
 feeder_duty     the same for a feeder that bids in its parent region
 tree/           the same duties in a tree of groups
 """

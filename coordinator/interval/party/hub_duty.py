@@ -141,12 +141,17 @@ class HubDuty:
             is_before_v4=not Rule.SUSPENSION.applies(books.context.view),
             is_before_v10=not books.rules.keeps_exchange,
             has_sheet=books.has_sheet(topic.interval),
+            is_rehearsed=books.is_rehearsed(running),
         )
         self._party.close_gate(topic, self._region_messages(books, topic), closure)
 
     def _region_messages(self, books: HubIntervals, topic: Topic) -> dict[int, bytes]:
         messages = self._transcript.region_messages.get(topic, {})
         return {number: messages[chain] for number, chain in enumerate(books.chains()) if chain in messages}
+
+    def understudy(self, vote: Topic) -> HubParty | None:
+        """Return a party for the rehearsal before the `vote` of round 0, or None if this validator cannot compute."""
+        return self._party.understudy(vote)
 
     def topic(self, view: View) -> Topic | None:
         """Return the topic on which the hub's validators must make a statement now, or None."""

@@ -59,5 +59,5 @@ class Patience:
             return min(rules.absent_s, closure_s // 2) if closure_s >= _SHORTEST_CLOSURE_S else rules.step_s
         # After its vote, the other regions may rely on this region's exchange.
         has_voted = running.waiting_for is Step.VOTE and on_hub.has_received(self._number)
-        is_bound = has_voted or running.waiting_for in (Step.DECISION, Step.SCHEDULE)
+        is_bound = running.round > 0 and (has_voted or running.waiting_for in (Step.DECISION, Step.SCHEDULE))
         return None if is_bound or closure_s <= rules.step_s else rules.absent_s

@@ -27,10 +27,12 @@ from coordinator.interval.party.dispatch import (
     with_room,
 )
 from coordinator.interval.party.fallback import KeptExchange, fixed_injection_w, planned_injection
+from coordinator.interval.party.sealed_start import sealed, unsealed
 from coordinator.interval.party.suspended_market import suspended_dispatch, suspended_schedule
 from coordinator.interval.party.suspension_terms import boundary_exports
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.decisions import (
+    REHEARSES,
     Agreed,
     Blamed,
     Committed,
@@ -44,10 +46,11 @@ from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
 from coordinator.market.clearing import Clearing
-from coordinator.market.coupling.interval_state import PublicationWindow
+from coordinator.market.coupling.interval_state import PublicationWindow, Start
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import OfferingRegion, RegionAgent
 from coordinator.market.coupling.rows.stated_rows import with_ties
+from coordinator.market.coupling.wire import only, parse
 from coordinator.market.curved_losses import MOST_PASSES
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
@@ -85,6 +88,7 @@ class RegionParty:
         self._messages: dict[Topic, bytes] = {}
         self._awaits: Topic | None = None
         self._is_zero_a_price = False
+        self._understudy: RegionParty | None = None
         self.fault = ""
         """The reason why this validator has no message, or an empty string."""
         self.abstained_in: Interval | None = None
@@ -117,6 +121,7 @@ class RegionParty:
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
         planned_shares: Sequence[PlannedShare] = (),
+        may_rehearse: bool = False,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -124,7 +129,8 @@ class RegionParty:
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
-        `reveals_first` and `last_round`. The first round has losses like `last_losses`.
+        `reveals_first` and `last_round`. The first round has losses like `last_losses`. If the region `may_rehearse`,
+        it asks for a round 0 in a market that gains by it.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -148,6 +154,8 @@ class RegionParty:
         commitment += pb.OfferCommitment(
             silent_supply_w=silent.supply_w, silent_demand_w=silent.demand_w, reserve_refunds_micro=refunds_micro
         ).SerializeToString()
+        if may_rehearse and isinstance(agent, RegionAgent) and agent.gains_by_rehearsal:
+            commitment = REHEARSES + commitment
         self._messages[topic] = Committed(self._public.topology_id, commitment).encode()
         self._awaits = topic
 
@@ -168,8 +176,15 @@ class RegionParty:
         if rules != self._known.rules:
             self._known = replace(self._known, rules=rules)
 
-    def close_gate(self, topic: Topic, openings: Sequence[bytes], committed: Mapping[int, bytes] | None = None) -> None:
-        """Compute the first SUBMIT message, once the COMMIT step is over.
+    def close_gate(
+        self,
+        topic: Topic,
+        openings: Sequence[bytes],
+        committed: Mapping[int, bytes] | None = None,
+        *,
+        is_rehearsed: bool = False,
+    ) -> None:
+        """Compute the first SUBMIT message, once the COMMIT step is over. A round 0 gets a vote without hints instead.
 
         `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part.
         """
@@ -181,8 +196,63 @@ class RegionParty:
             self._agent.resume(openings)
             commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
             self._agent.close_gate(commitments)
-            self._messages[_at(topic, Step.SUBMIT, 1)] = self._agent.submit()
-            self._awaits = _at(topic, Step.RESULT, 1)
+            if is_rehearsed:
+                self._messages[_at(topic, Step.VOTE)] = self._agent.first_vote().SerializeToString(deterministic=True)
+                self._awaits = _at(topic, Step.VOTE)
+            else:
+                self._messages[_at(topic, Step.SUBMIT, 1)] = self._agent.submit()
+                self._awaits = _at(topic, Step.RESULT, 1)
+        except UNUSABLE as error:
+            self._abstain(topic, error)
+
+    def understudy(self) -> RegionParty:
+        """Return the party that computes this one's rehearsals. It keeps its factors between intervals too."""
+        self._understudy = self._understudy or RegionParty(self._known)
+        self._understudy._known = self._known
+        return self._understudy
+
+    def hinted_vote(self, topic: Topic, votes: Sequence[bytes], openings: Sequence[bytes]) -> bytes | None:
+        """Return the vote of round 0, after the understudy has agreed with these own votes and the hub's openings."""
+        rehearsed = self.understudy()._agent
+        if topic != self._awaits or self._agent is None or rehearsed is None:
+            return None
+        start = rehearsed.reached()
+        try:
+            vote = self._agent.first_vote(start, votes, openings)
+        except UNUSABLE:
+            return None
+        vote.intervals[0].rehearsed.sealed_start = sealed(start, self._known.secret, topic)
+        return vote.SerializeToString(deterministic=True)
+
+    def checked_hint(self, topic: Topic, hint: bytes) -> bytes:
+        """Return the vote of round 0 with this validator's own rows for losses. It is empty if the hint is unusable."""
+        if topic != self._awaits or self._agent is None:
+            return b""
+        try:
+            rehearsed = self._rehearsed(hint)
+            vote = self._agent.first_vote(self._start(topic, rehearsed), [hint])
+        except UNUSABLE:
+            return b""
+        vote.intervals[0].rehearsed.CopyFrom(rehearsed)
+        return vote.SerializeToString(deterministic=True)
+
+    def _rehearsed(self, vote: bytes) -> pb.Rehearsed:
+        region = self._known.grid.index
+        rehearsed: pb.Rehearsed = only(parse(pb.Vote, vote, region).intervals, region).rehearsed
+        return rehearsed
+
+    def _start(self, topic: Topic, rehearsed: pb.Rehearsed) -> Start:
+        ties = len(self._public.interconnection.tie_ids)
+        return unsealed(rehearsed.sealed_start, self._known.secret, topic, self._known.grid, ties)
+
+    def on_first_vote(self, topic: Topic, message: bytes) -> None:
+        """Take the start of the first round from the region's final vote of round 0, whoever has proposed it."""
+        if topic != self._awaits or self._agent is None:
+            return
+        try:
+            if (rehearsed := self._rehearsed(message)).sealed_start:
+                self._agent.start_at(self._start(topic, rehearsed))
+            self._awaits = _at(topic, Step.DECISION)
         except UNUSABLE as error:
             self._abstain(topic, error)
 

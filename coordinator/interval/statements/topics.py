@@ -20,6 +20,8 @@ _INTERVAL = struct.Struct(">QII")
 class Step(IntEnum):
     """The steps of an interval, in their order. The steps from SUBMIT to DECISION form a round.
 
+    After a rehearsal, a round 0 comes first. It has only VOTE and DECISION.
+
     The description of each step begins with the author of its statement: a region or the hub.
     """
 

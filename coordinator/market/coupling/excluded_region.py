@@ -59,6 +59,11 @@ class ExcludedRegion:
         commitment = pb.IntervalCommitment(interval=interval, offers_root=_NOTHING.root, offers_size=_NOTHING.size)
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 
+    def first_vote(self, interval: pb.Interval) -> bytes:
+        """Return the vote of round 0, without any constraint."""
+        vote = pb.IntervalVote(interval=interval, accept=True)
+        return pb.Vote(scope=self._scope, intervals=[vote]).SerializeToString(deterministic=True)
+
     def submit(self, interval: pb.Interval, round_number: int, gates: Sequence[ActiveFlowgate]) -> bytes:
         """Return the fixed exchange, and its flow on each active flowgate."""
         block = self.public.interconnection.boundary_of(self.index)

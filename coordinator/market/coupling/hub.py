@@ -45,7 +45,7 @@ from coordinator.market.coupling.round_problem import PublishedMarket, RoundProb
 from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
 from coordinator.market.coupling.rows.kept_outages import check_outages
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
-from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse_interval
+from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, lines_digest, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, exact_sum, from_fixed, multiply
 from coordinator.market.link_directions import Directions
@@ -354,8 +354,10 @@ class Hub:
         follows from agreed integers, and no node can choose it. In the same way, a proven optimum whose room is too
         dear lowers the weight of room.
         """
-        balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
+        if self._round == 0:
+            return Decision(None, self._activate_rehearsed(parsed))
+        balanced = self._announced.balanced
         for region, vote in enumerate(parsed):
             check_vote(self._public, region, vote, balanced)
         ties = self._ties_beyond(0) if balanced else []
@@ -391,6 +393,21 @@ class Hub:
             outcome, closed_links=self._directions.closed, room_weight=self._rows.shares.room_weight
         )
         return Decision(agreement, opening)
+
+    def _activate_rehearsed(self, votes: Sequence[pb.IntervalVote]) -> bytes:
+        """Activate the constraints in the votes of round 0, and return the opening of the first round.
+
+        A limit after an outage can rest on the lines of other regions. If these now publish other lines than in the
+        rehearsal, that is not the fault of the limit's sender. The limit is then left to the rounds.
+        """
+        digest = lines_digest(gate for vote in votes for gate in vote.flowgates)
+        for region, vote in enumerate(votes):
+            check_vote(self._public, region, vote, False)
+            if vote.rehearsed.lines_digest != digest:
+                vote.ClearField("outage_limits")
+        named = {tie for vote in votes for tie in vote.rehearsed.tie_line}
+        new = named.difference(gate.line for gate in self.gates if gate.owner == TIE)
+        return self._activate(votes, [tie for tie in range(len(self._public.interconnection.tie_ids)) if tie in new])
 
     def _outage_gap(self, outages: OutageLimits) -> int:
         """Check the limits after outages at the announced flows. Each region checks that these are its true flows."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -126,6 +127,19 @@ class IntervalState:
         """Widen the window to include these offer steps."""
         np.minimum.at(self.low_price, self.steps.bus[chosen], self.steps.price_micro_per_mwh[chosen])
         np.maximum.at(self.high_price, self.steps.bus[chosen], self.steps.price_micro_per_mwh[chosen])
+
+
+class Start(NamedTuple):
+    """Where a rehearsal has ended, and where the first round begins.
+
+    `flow_w` has the region's lines, and then all tie-lines. The others have an entry for each site, in micro-units per
+    MWh: its LMP, and both ends of its window.
+    """
+
+    flow_w: IntArray
+    price: IntArray
+    low_price: IntArray
+    high_price: IntArray
 
 
 @dataclass(frozen=True)

@@ -76,6 +76,12 @@ def lasting_opening(opening: bytes) -> bytes:
     return message.SerializeToString(deterministic=True)
 
 
+def lines_digest(flowgates: Iterable[pb.Flowgate]) -> bytes:
+    """Return a hash of these published lines, whatever their order."""
+    hashes = sorted(hashlib.sha256(gate.SerializeToString(deterministic=True)).digest() for gate in flowgates)
+    return hashlib.sha256(b"".join(hashes)).digest()
+
+
 def expect(condition: bool, sender: int, problem: str) -> None:
     """Raise ProtocolError unless the condition holds."""
     if not condition:

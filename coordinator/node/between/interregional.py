@@ -169,6 +169,8 @@ class Interregional:
                 duty = TopDuty(group, transcript)
         blocks = self._blocks(hub, transcript, watch)
         self._binders.append(Binder(hub, hub.host, folder, self._name))
+        # The further processes of an organization have no streams to the hub's validators.
+        reaches_hub = not _has_own_node(hub)
         seats = []
         for host in regions:
             state, folder = host.durable_state.view, self._home.chain_folder(host.genesis.name)
@@ -176,7 +178,7 @@ class Interregional:
             first = first_files(state)
             known = under(first) if first else region_knowledge(state, public, folder)
             if tree is None:
-                own = RegionDuty(known, transcript, None, under, blocks.verdicts)
+                own = RegionDuty(known, transcript, None, under, blocks.verdicts, rehearses=reaches_hub)
             else:
                 own = MemberDuty(known, tree, transcript, blocks.verdicts)
             witness = Witness(state, known.grid, known.public.interconnection, own.grid_in)
@@ -199,9 +201,8 @@ class Interregional:
 
     def _blocks(self, hub: Side, transcript: Transcript, watch: HubWatch | None) -> HubBlocks:
         """Return the blocks of a hub. If the organization's own node validates the hub, that node checks them."""
-        is_checked_there = isinstance(hub.host, FollowedChain) and hub.host.has_own_node
         folder = self._home.chain_folder(hub.host.genesis.name)
-        return HubBlocks(hub, transcript, None if is_checked_there else watch, folder)
+        return HubBlocks(hub, transcript, None if _has_own_node(hub) else watch, folder)
 
     def check_files(self) -> None:
         """Raise ConfigurationError if a file has changed that one of the chains binds."""
@@ -318,6 +319,10 @@ def _knowledge_under(
     region: ChainHost, folder: Path, public_under: Callable[[bytes], PublicNetwork], files: bytes
 ) -> RegionKnowledge:
     return region_knowledge(region.durable_state.view, public_under(files), folder, files)
+
+
+def _has_own_node(hub: Side) -> bool:
+    return isinstance(hub.host, FollowedChain) and hub.host.has_own_node
 
 
 def _settles(genesis: Genesis) -> bool:

@@ -14,6 +14,7 @@ from coordinator.interval.chain.hub_totals import unbilled_in
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
+from coordinator.interval.party.rehearsal import Passes, Rehearsal
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.top_duty import TopDuty
@@ -67,13 +68,15 @@ class IntervalEngine(SigningEngine):
             targets |= {(seat.chain_id, hub_id): hub, (seat.chain_id, seat.chain_id): seat.side}
         super().__init__(me, signer, seats, targets, post, log, absent, scheme)
         self._seen_root = b""
+        regions = {seat.chain_id: seat.duty for seat in seats if isinstance(seat.duty, RegionDuty)}
+        self._rehearsal = Rehearsal(me, hub_id, duty if isinstance(duty, HubDuty) else None, regions)
         hub.host.followers.append(self._log_unbilled)
 
     @property
     def has_work(self) -> bool:
         """True if a statement is due, or if a chain has changed since the last round."""
         is_behind = any(side.state_root != root for side, root in self._last_read)
-        return is_behind or any(signer.has_work for signer in self._signers.values())
+        return is_behind or self._rehearsal.is_waiting or any(signer.has_work for signer in self._signers.values())
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -107,6 +110,15 @@ class IntervalEngine(SigningEngine):
         for seat in self.seats:
             if not seat.is_held and (has_news or seat.blocks):
                 self._follow_region(seat)
+
+    def _rehearse(self, received: Passes) -> Passes:
+        seats = {seat.chain_id: seat for seat in self.seats if not seat.is_held}
+        views = {chain_id: seat.state.view for chain_id, seat in seats.items()}
+        views[self._hub.chain_id] = self._hub.state.view
+        passes, ended = self._rehearsal.work(received, views, self._absent, self._round_began_s)
+        for chain_id in ended:
+            self._follow_region(seats[chain_id])
+        return passes
 
     def _has_news_for_regions(self) -> bool:
         """Return whether the regions must follow the hub's state now. There can be many, so this is worth avoiding.

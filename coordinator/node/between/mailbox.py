@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from coordinator.node.between.signature_exchange import SignatureMessage, decode_signature_message
+from coordinator.node.between.signature_exchange import PeerMessage, decode_signature_message
 from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import Notice
 
@@ -16,7 +16,7 @@ _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
 
 @dataclass(slots=True)
 class _Waiting:
-    messages: deque[SignatureMessage] = field(default_factory=deque)
+    messages: deque[PeerMessage] = field(default_factory=deque)
     size_bytes: int = 0
 
 
@@ -31,7 +31,7 @@ class Mailbox(Chain):
         """Store a message of a peer. Raises DecodeError if it is malformed, which is the peer's fault."""
         self.put(peer, decode_signature_message(data), len(data))
 
-    def put(self, peer: bytes, message: SignatureMessage, size_bytes: int) -> None:
+    def put(self, peer: bytes, message: PeerMessage, size_bytes: int) -> None:
         """Store a decoded message."""
         waiting = self._waiting.setdefault(peer, _Waiting())
         if len(waiting.messages) < _MESSAGES_MAX and waiting.size_bytes < _MESSAGES_BYTES_MAX:
@@ -39,7 +39,7 @@ class Mailbox(Chain):
             waiting.size_bytes += size_bytes
             self.has_messages.set()
 
-    def take(self) -> list[tuple[bytes, SignatureMessage]]:
+    def take(self) -> list[tuple[bytes, PeerMessage]]:
         """Remove and return the waiting messages."""
         self.has_messages.clear()
         taken, self._waiting = self._waiting, {}

@@ -13,6 +13,7 @@ from typing import ClassVar, Protocol
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import KeyRing, Scheme, Signer
 from coordinator.consensus.validators import ValidatorSet
+from coordinator.interval.party.rehearsal import Pass
 from coordinator.interval.statements.signed import Statement, digest_of
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.codec import Hash, OneOf, Record, Signature
@@ -66,8 +67,9 @@ class SignatureReply(Record):
 
 
 SignatureMessage = SignatureRequest | SignatureReply
-decode_signature_message = OneOf[SignatureMessage](SignatureRequest, SignatureReply).decode
-"""Decode a request or a reply. Raises DecodeError."""
+PeerMessage = SignatureMessage | Pass
+decode_signature_message = OneOf[PeerMessage](SignatureRequest, SignatureReply, Pass).decode
+"""Decode a request, a reply, or a message of a rehearsal. Raises DecodeError."""
 
 
 @dataclass(slots=True)

@@ -14,6 +14,7 @@ from dataclasses import asdict
 
 from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
 from coordinator.escrow.ledger.registration import is_hub
+from coordinator.interval.party.rehearsal import Pass, Passes
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import InvalidTransaction
@@ -21,7 +22,7 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.node.between.mailbox import Mailbox
 from coordinator.node.between.region_seat import AtHome, RegionSeat
 from coordinator.node.between.relay import Side
-from coordinator.node.between.signature_exchange import SignatureExchange, SignatureMessage
+from coordinator.node.between.signature_exchange import PeerMessage, SignatureExchange
 from coordinator.node.between.statement_signer import Agenda, Output, StatementSigner
 from coordinator.node.between.turns import Absent, Moment
 from coordinator.node.network.waiting import first_of
@@ -39,7 +40,7 @@ Post = Callable[[bytes, bytes, bytes], None]
 """Sends a message to a peer. The arguments are the chain id, the peer's key and the data."""
 Targets = Mapping[tuple[bytes, bytes], Side]
 """Maps (id of the signing chain, id of the receiving chain) to the receiving chain."""
-_Messages = Sequence[tuple[bytes, SignatureMessage]]
+_Messages = Sequence[tuple[bytes, PeerMessage]]
 _Submission = tuple[Side, Statement]
 
 
@@ -123,6 +124,10 @@ class SigningEngine(ABC):
     def _now(self, source: bytes, target: bytes) -> Moment:
         """Return the time by which the validators of `source` take turns to submit to `target`."""
 
+    def _rehearse(self, received: Passes) -> Passes:
+        """Go on with the rehearsal of a hub's rounds, if there is one. Return the messages to send."""
+        return []
+
     @property
     def _waited_s(self) -> float:
         return self._round_began_s - self._computed_s
@@ -131,14 +136,15 @@ class SigningEngine(ABC):
         """Process new blocks and messages. Return the messages to send and the statements to submit."""
         self._round_began_s = runtime().monotonic_s()
         self._follow_chains()
+        passes = self._rehearse([(peer, message) for peer, message in received if isinstance(message, Pass)])
         self._log_fault()
         for peer, message in received:
-            key = (message.chain_id, message.target)
-            if key in self._signers:
+            if not isinstance(message, Pass) and (key := (message.chain_id, message.target)) in self._signers:
                 self._signers[key].receive(peer, message)
         outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items() if signer.has_work}
         self._computed_s += max(0.0, runtime().monotonic_s() - self._round_began_s - _IDLE_S)
-        return self._combined(outputs)
+        messages, submissions = self._combined(outputs)
+        return [*passes, *messages], submissions
 
     def _combined(self, outputs: dict[tuple[bytes, bytes], Output]) -> tuple[_Messages, list[_Submission]]:
         messages = [message for output in outputs.values() for message in output.messages]

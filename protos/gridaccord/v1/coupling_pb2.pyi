@@ -77,18 +77,20 @@ class LinkEnd(_message.Message):
     def __init__(self, link: _Optional[int] = ..., bus: _Optional[int] = ..., internal_component: _Optional[int] = ..., delivers: _Optional[bool] = ...) -> None: ...
 
 class OfferCommitment(_message.Message):
-    __slots__ = ("scope", "intervals", "silent_supply_w", "silent_demand_w", "reserve_refunds_micro")
+    __slots__ = ("scope", "intervals", "silent_supply_w", "silent_demand_w", "reserve_refunds_micro", "rehearses")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     INTERVALS_FIELD_NUMBER: _ClassVar[int]
     SILENT_SUPPLY_W_FIELD_NUMBER: _ClassVar[int]
     SILENT_DEMAND_W_FIELD_NUMBER: _ClassVar[int]
     RESERVE_REFUNDS_MICRO_FIELD_NUMBER: _ClassVar[int]
+    REHEARSES_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     intervals: _containers.RepeatedCompositeFieldContainer[IntervalCommitment]
     silent_supply_w: int
     silent_demand_w: int
     reserve_refunds_micro: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ..., reserve_refunds_micro: _Optional[_Iterable[int]] = ...) -> None: ...
+    rehearses: bool
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ..., reserve_refunds_micro: _Optional[_Iterable[int]] = ..., rehearses: _Optional[bool] = ...) -> None: ...
 
 class IntervalCommitment(_message.Message):
     __slots__ = ("interval", "offers_root", "offers_size", "loss_rows", "share_injection_fine")
@@ -409,7 +411,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "rehearsed")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -423,6 +425,7 @@ class IntervalVote(_message.Message):
     SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
     CALL_W_FIELD_NUMBER: _ClassVar[int]
+    REHEARSED_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -436,7 +439,18 @@ class IntervalVote(_message.Message):
     sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
     stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
     call_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    rehearsed: Rehearsed
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+
+class Rehearsed(_message.Message):
+    __slots__ = ("tie_line", "lines_digest", "sealed_start")
+    TIE_LINE_FIELD_NUMBER: _ClassVar[int]
+    LINES_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    SEALED_START_FIELD_NUMBER: _ClassVar[int]
+    tie_line: _containers.RepeatedScalarFieldContainer[int]
+    lines_digest: bytes
+    sealed_start: bytes
+    def __init__(self, tie_line: _Optional[_Iterable[int]] = ..., lines_digest: _Optional[bytes] = ..., sealed_start: _Optional[bytes] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")

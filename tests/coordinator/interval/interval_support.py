@@ -86,6 +86,8 @@ class IntervalNet:
     """True if owners are charged for every deficit of their neutral account."""
     computes_once: bool = False
     """True if one validator of each chain computes, and all sign its messages. That suffices for a test of amounts."""
+    rehearses: bool = False
+    """True if the regions ask for a round 0. The test must then run their rehearsals."""
     region_chain: Callable[..., IntervalChain] | None = None
     """Makes the chain of a region, and may change its genesis."""
 
@@ -249,7 +251,7 @@ class IntervalNet:
             cut, public = self._later_grid(files)
             return replace(known, grid=cut.regions[number], public=public)
 
-        return RegionDuty(known, transcript, read_terms=read_terms)
+        return RegionDuty(known, transcript, read_terms=read_terms, rehearses=self.rehearses)
 
     def offer(self, number: int, interval: Interval, curves: dict[str, Curve]) -> None:
         """Submit all offers of a region in one block."""
@@ -311,7 +313,7 @@ class IntervalNet:
             return []
         region, hub = self.regions[number], self.hub.state.view
         drafts = {
-            name: Drafts(duty.for_hub(hub, region.state.view, self.intervals))
+            name: duty.drafts(duty.for_hub(hub, region.state.view, self.intervals))
             for name, duty in self.region_duties[number].items()
             if (number, name) not in self.idle_validators
         }
