@@ -29,9 +29,10 @@ from coordinator.ledger.formats.codec import Hash, Record, Rest
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
 
-LONGEST_WAIT_S = 20
+_LONGEST_WAIT_S = 60
+"""The limit for a hub without deadlines. It is long, so that the load of a machine hardly ever changes a run."""
 _DEADLINE_DIVISOR = 3
-"""A region waits for its hint at most a third of the hub's deadlines. The rest remains for signing the vote."""
+"""A region waits for its hint at most a third of the hub's deadlines, and drops it after two thirds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ type _Waiting[T] = Generator[None, None, T]
 
 def wait_s(hub: HubIntervals) -> float:
     """Return how long a region's validator waits for a hint."""
-    return min(LONGEST_WAIT_S, min(hub.parameters.step_s, hub.parameters.absent_s) / _DEADLINE_DIVISOR)
+    return min(_LONGEST_WAIT_S, min(hub.parameters.step_s, hub.parameters.absent_s) / _DEADLINE_DIVISOR)
 
 
 class Rehearsal:
@@ -82,6 +83,9 @@ class Rehearsal:
         self._views: Mapping[bytes, View] = {}
         self._vote: Topic | None = None
         self._ends_s = 0.0
+        self._drops_s = 0.0
+        self._hinted: list[bytes] = []
+        """The regions whose votes have become due."""
         self._leading: dict[bytes, _Waiting[None]] = {}
         self._inbox: dict[tuple[bytes, bytes], dict[bytes, Pass]] = {}
         """Each peer's last message, by the chains of sender and recipient. Nobody can be two messages ahead."""
@@ -93,7 +97,7 @@ class Rehearsal:
     def work(
         self, received: Passes, views: Mapping[bytes, View], absent: Callable[[], frozenset[str]], now_s: float
     ) -> tuple[Passes, list[bytes]]:
-        """Return the messages to send, and the ids of the regions whose votes of round 0 have just become due.
+        """Return the messages to send, and the ids of the regions whose votes of round 0 have changed.
 
         `views` has the states that the duties have followed, by the chain's id. `absent` returns the names of the
         validators that are not connected.
@@ -112,6 +116,13 @@ class Rehearsal:
             self._leading = {}
         ended = [chain for chain in waiting if self._take_hint(vote, chain, is_late=now_s >= self._ends_s)]
         self.is_waiting = len(ended) < len(waiting)
+        self._hinted += ended
+        if now_s >= self._drops_s:
+            # Too few validators may have the hint. Everybody signs the vote without it.
+            ended = [chain for chain in self._hinted if chain in views]
+            self._hinted = []
+            for chain in ended:
+                self._regions[chain].take_hint(vote, b"")
         passes = self._outbox
         self._outbox = []
         return passes, ended
@@ -125,6 +136,8 @@ class Rehearsal:
         if vote != self._vote:
             self._vote = vote
             self._ends_s = now_s + wait_s(books)
+            self._drops_s = self._ends_s + wait_s(books)
+            self._hinted = []
             self._leading = {}
             self.is_waiting = False
         return vote

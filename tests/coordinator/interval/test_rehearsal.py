@@ -203,6 +203,22 @@ def test_a_false_hint_from_all_leaders_does_not_change_the_result(forge, monkeyp
     assert_same_result(net)
 
 
+def test_a_hint_that_does_not_reach_the_hub_in_time_is_dropped():
+    net = new_net()
+    while not net.passes:
+        net.step()
+    [(vote, hinted)] = due_on_hub(net).items()
+    net.unrelayed = {0}
+    net.waited_s = 2 * STEP_S // 3
+    net.step()
+    assert pb.Vote.FromString(hinted).intervals[0].loss_rows
+    assert not pb.Vote.FromString(due_on_hub(net)[vote]).intervals[0].loss_rows
+
+
+def due_on_hub(net: RehearsingNet) -> dict[Topic, bytes]:
+    return net.region_duties[0][VALIDATORS[-1]].for_hub(net.hub.state.view, net.regions[0].state.view, ())
+
+
 def test_round_0_cannot_end_with_an_agreement():
     net = new_net()
     while (running := HubIntervals.of(net.hub.state.view).running) is None or running.waiting_for is not Step.DECISION:

@@ -22,6 +22,7 @@ from typing import ClassVar
 
 from coordinator.escrow.ledger.missing import Item
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.party.rehearsal import Pass
 from coordinator.interval.party.transcript import FinalBlock
 from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, NextRound, decode_hub_message
 from coordinator.interval.statements.schedules import Bill, Schedule
@@ -30,7 +31,7 @@ from coordinator.interval.statements.topics import HUB_STEPS, Step, Topic
 from coordinator.node.between import interregional
 from coordinator.node.between.interval_engine import IntervalEngine
 from coordinator.node.between.relay import Relay, Side
-from coordinator.node.between.signature_exchange import SignatureMessage, SignatureReply, SignatureRequest
+from coordinator.node.between.signature_exchange import PeerMessage, SignatureReply, SignatureRequest
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.node.byzantine import validators as byzantine
 from tests.support.simulation import replace_in_this_process
@@ -39,7 +40,7 @@ MODES = ("lie", "forge", "withhold", "replay")
 _STOLEN = 1_000_000
 _KEPT = 500
 _REPLAYED_PER_ROUND = 3
-Messages = Sequence[tuple[bytes, SignatureMessage]]
+Messages = Sequence[tuple[bytes, PeerMessage]]
 Submissions = list[tuple[Side, Statement]]
 
 
@@ -97,8 +98,10 @@ def false_message(topic: Topic, message: bytes) -> bytes:
     return false_region_message(topic, message)
 
 
-def false_signature_message(sent: SignatureMessage) -> SignatureMessage:
-    """Return a request to sign a false message, or a reply with an invalid signature."""
+def false_signature_message(sent: PeerMessage) -> PeerMessage:
+    """Return a request to sign a false message, a reply with an invalid signature, or a false pass."""
+    if isinstance(sent, Pass):
+        return replace(sent, message=sent.message + b"\x00")
     if isinstance(sent, SignatureReply):
         return replace(sent, signature=random.randbytes(64))
     statement = sent.statement
@@ -119,7 +122,7 @@ def forged(statement: Statement) -> Iterator[Statement]:
 class HostileEngine(IntervalEngine):
     """An interval engine that attacks."""
 
-    _sent: ClassVar[deque[tuple[bytes, SignatureMessage]]] = deque(maxlen=_KEPT)
+    _sent: ClassVar[deque[tuple[bytes, PeerMessage]]] = deque(maxlen=_KEPT)
     """Messages of the honest engine, with their recipients."""
     _statements: ClassVar[deque[tuple[Side, Statement]]] = deque(maxlen=_KEPT)
     """Statements of all validators, with the chains that they are for."""
@@ -162,7 +165,7 @@ class HostileEngine(IntervalEngine):
                 self._forged.add((statement.chain_id, statement.topic))
                 yield from ((side, one) for one in forged(statement))
 
-    def _early(self) -> Iterator[tuple[bytes, SignatureMessage]]:
+    def _early(self) -> Iterator[tuple[bytes, PeerMessage]]:
         """Yield requests to sign a false message, although it is another validator's turn."""
         running = HubIntervals.of(self._hub.state.view).running
         if running is None or running.topic.step not in HUB_STEPS or self._duty is None:
