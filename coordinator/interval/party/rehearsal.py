@@ -95,7 +95,11 @@ class Rehearsal:
         """True while one of the node's regions waits for a hint. Any thread may read this."""
 
     def work(
-        self, received: Passes, views: Mapping[bytes, View], absent: Callable[[], frozenset[str]], now_s: float
+        self,
+        received: Passes,
+        views: Mapping[bytes, View],
+        absent: Callable[[], frozenset[str]],
+        clock_s: Callable[[], float],
     ) -> tuple[Passes, list[bytes]]:
         """Return the messages to send, and the ids of the regions whose votes of round 0 have changed.
 
@@ -106,14 +110,17 @@ class Rehearsal:
         for peer, message in received:
             if peer in self._validators(message.source, message.chain_id):
                 self._inbox.setdefault((message.source, message.chain_id), {})[peer] = message
-        vote = self._follow_hub(now_s)
+        vote = self._follow_hub(clock_s())
         if vote is None:
             return [], []
         waiting = [chain for chain, duty in self._regions.items() if chain in views and duty.awaits_hint(vote)]
-        if now_s < self._ends_s:
-            self._lead(vote, waiting, absent())
-        else:
-            self._leading = {}
+        self._join(vote, waiting, absent())
+        # A node that leads every chain needs no peer, so only the clock limits this loop.
+        self._has_sent = True
+        while (now_s := clock_s()) < self._ends_s and self._has_sent:
+            self._has_sent = False
+            for part in self._leading.values():
+                next(part, None)
         ended = [chain for chain in waiting if self._take_hint(vote, chain, is_late=now_s >= self._ends_s)]
         self.is_waiting = len(ended) < len(waiting)
         self._hinted += ended
@@ -142,8 +149,8 @@ class Rehearsal:
             self.is_waiting = False
         return vote
 
-    def _lead(self, vote: Topic, waiting: Sequence[bytes], absent: frozenset[str]) -> None:
-        """Compute all that this node can, as a leader of the hub and of these regions."""
+    def _join(self, vote: Topic, waiting: Sequence[bytes], absent: frozenset[str]) -> None:
+        """Take up the lead of the hub and of these regions, where this node is a leader."""
         for chain in (*waiting, *([self._hub_id] if self._hub is not None else [])):
             if chain not in self._leading:
                 own = self._leaders(chain, absent)
@@ -153,11 +160,6 @@ class Rehearsal:
                     self._leading[chain] = self._lead_hub(vote, own)
                 else:
                     self._leading[chain] = self._lead_region(vote, chain, own, self._leaders(self._hub_id, absent))
-        self._has_sent = True
-        while self._has_sent:
-            self._has_sent = False
-            for part in self._leading.values():
-                next(part, None)
 
     def _take_hint(self, vote: Topic, chain: bytes, *, is_late: bool) -> bool:
         hint = self._vouched(chain, chain, vote)

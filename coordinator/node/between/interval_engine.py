@@ -32,6 +32,7 @@ from coordinator.node.between.signing_engine import Post, SigningEngine
 from coordinator.node.between.statement_signer import Agenda
 from coordinator.node.between.turns import Absent, Moment
 from coordinator.node.setup.log import Log
+from coordinator.runtime import runtime
 
 Duty = HubDuty | TopDuty | GroupDuty
 
@@ -115,7 +116,7 @@ class IntervalEngine(SigningEngine):
         seats = {seat.chain_id: seat for seat in self.seats if not seat.is_held}
         views = {chain_id: seat.state.view for chain_id, seat in seats.items()}
         views[self._hub.chain_id] = self._hub.state.view
-        passes, ended = self._rehearsal.work(received, views, self._absent, self._round_began_s)
+        passes, ended = self._rehearsal.work(received, views, self._absent, runtime().monotonic_s)
         for chain_id in ended:
             self._follow_region(seats[chain_id])
         return passes

@@ -45,7 +45,7 @@ class RehearsingNet(IntervalNet):
             is_first = False
             for name in (name for name in VALIDATORS if name not in self.absent):
                 key = self.hub.key(name)
-                sent, _ = self._node(name).work(mail.pop(key, []), views, lambda: self.absent, self.waited_s)
+                sent, _ = self._node(name).work(mail.pop(key, []), views, lambda: self.absent, lambda: self.waited_s)
                 for peer, message in sent:
                     self.passes.append(message)
                     if peer not in map(self.hub.key, self.absent) and (arrived := self.carry(self, name, message)):
