@@ -118,19 +118,32 @@ def test_processes_of_a_run_load_no_graphs_and_no_optimizers() -> None:
     assert not loaded & {"networkx", "scipy.optimize"}, "each of ten processes then needs half a second more to start"
 
 
+CHAINS = {
+    "coordinator.node",
+    "coordinator.consensus.core",
+    "coordinator.ledger.machine.state",
+    "coordinator.interval.chain.region",
+    "coordinator.interval.chain.hub_books",
+}
+"""Nodes, the rules of consensus and the execution of blocks. Studies share only records and market rules."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [[], ["--part-days", "1"]], ids=["one piece", "parts"])
+def test_a_study_with_one_worker_loads_no_ray_and_no_chain(tmp_path, options) -> None:
+    case = str(ROOT / "examples/five_buses/grid")
+    arguments = ["study", case, "--workers", "1", "-o", str(tmp_path / "study"), *options]
+    loaded = modules_after_import("gridaccord.cli", then=f"gridaccord.cli.app({arguments}, standalone_mode=False)")
+    assert any((tmp_path / "study").rglob("*.parquet"))
+    assert not loaded & (CHAINS | {"cryptography", "grpc", "ray", "sqlite3"})
+
+
 @pytest.mark.slow
 def test_clear_loads_no_node_no_chain_and_no_data_frames() -> None:
     arguments = ["clear", str(ROOT / "examples/five_buses/grid")]
     loaded = modules_after_import("gridaccord.cli", then=f"gridaccord.cli.app({arguments}, standalone_mode=False)")
     assert "coordinator.market.coupling.session" in loaded
-    chains = {
-        "coordinator.node",
-        "coordinator.consensus.core",
-        "coordinator.ledger.machine.state",
-        "coordinator.ledger.storage",
-        "coordinator.interval.chain.region",
-        "coordinator.interval.chain.hub_books",
-    }
+    chains = CHAINS | {"coordinator.ledger.storage"}
     libraries = {"cryptography", "grpc", "networkx", "pandas", "pyarrow", "ray"}
     assert not loaded & (chains | libraries), "imports take most of the time of a small case"
 

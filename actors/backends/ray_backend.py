@@ -18,7 +18,8 @@ from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from actors.backends.remote_region import MovingRegion, RemoteRegion, Site
 from actors.backends.shared_actor import ValidatorHosts
-from actors.cluster.connection import alive_nodes, connect, disconnect, is_own_cluster, take_back_signals
+from actors.cluster.address import is_own_cluster
+from actors.cluster.connection import alive_nodes, connect, disconnect, take_back_signals
 from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes, set_hosts, validated_chains
 from actors.cluster.machines.load import FleetId, chain_loads, fleet_groups, gateway_groups, is_large, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost

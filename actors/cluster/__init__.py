@@ -2,6 +2,7 @@
 
 settings    the machines on which the actors run
 sources     packs the source code for Ray's workers, and computes its hash
+address     tells which cluster an address means
 connection  the connection to a Ray cluster
 measurements  the file in which nodes record their work
 cpu_accounts  divides the CPU time of a process among its nodes

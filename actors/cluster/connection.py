@@ -22,6 +22,7 @@ import grpc
 import ray
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
+from actors.cluster.address import OWN_CLUSTER, chosen_address
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
 from gridaccord_base.grouping import grouped
@@ -42,18 +43,8 @@ _WITHOUT_STATISTICS = {"enable_metrics_collection": False, "event_stats": False,
 """A local cluster has no dashboard that could show them."""
 _AUTH_MODE = "RAY_AUTH_MODE"
 _TOKEN_LOADER = "ray._raylet.AuthenticationTokenLoader.instance"
-OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
 _FETCH_S = 60.0
-
-
-def is_own_cluster(address: str | None) -> bool:
-    """Return whether `connect` starts a new cluster for this address."""
-    return _chosen(address) == OWN_CLUSTER
-
-
-def _chosen(address: str | None) -> str:
-    return address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
 
 
 def connect(address: str | None, own_cpus: int | None = None) -> None:
@@ -67,7 +58,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     has `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
-    chosen = _chosen(address)
+    chosen = chosen_address(address)
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,

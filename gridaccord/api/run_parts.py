@@ -44,8 +44,9 @@ from gridaccord.studies.parts.seams import due_parts
 from gridaccord.studies.resuming import FolderKind, how_to_start
 from gridaccord.studies.sweep.chains import RunFiles, RunInputs, Workspace, named_files, store_files
 from gridaccord.studies.tasks.options import TaskOptions
-from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
+from gridaccord.studies.tasks.task import Crash
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text

@@ -192,7 +192,7 @@ def run(
 def _run_in_parts(
     scenario: Scenario, folder: RunFolder, listener: RunListener, tasks: TaskOptions, in_process: bool, ac: bool
 ) -> RunResult:
-    from actors.cluster.connection import OWN_CLUSTER
+    from actors.cluster.address import OWN_CLUSTER
     from gridaccord.api.run_parts import run_in_parts
     from gridaccord.api.run_start import ready_to_resume
     from gridaccord.runs.runner.seams import check_part_keys

@@ -368,7 +368,7 @@ class Study:
             raise
 
     def _as_tasks(self, scenario: Scenario, inputs: Inputs, output: AnyPath | None, tasks: TaskOptions) -> StudyResult:
-        from gridaccord.studies.parts.jobs import run_study  # Ray takes a second to import.
+        from gridaccord.studies.parts.jobs import run_study
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
@@ -398,7 +398,7 @@ class Study:
 
 
 def _spreading(tasks: TaskOptions) -> AbstractContextManager[None]:
-    from gridaccord.studies.tasks.feeders import spread_feeders  # Ray takes a second to import.
+    from gridaccord.studies.tasks.feeders import spread_feeders
 
     return spread_feeders(tasks)
 
@@ -460,7 +460,8 @@ def _stored_beside(case: Case, run_folder: Path) -> Iterator[Path]:
 
 def _reachable(address: str) -> str:
     """Return the address, or that of a new local cluster if `auto` finds none and RAY_ADDRESS names none."""
-    from actors.cluster.connection import OWN_CLUSTER, connected
+    from actors.cluster.address import OWN_CLUSTER
+    from actors.cluster.connection import connected
 
     if address == "auto" and not os.environ.get("RAY_ADDRESS"):
         try:

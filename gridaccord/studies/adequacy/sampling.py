@@ -11,7 +11,6 @@ from statistics import fmean
 import numpy as np
 
 from coordinator.commitment.stage import Say
-from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
 from gridaccord.refusals import IN_MARKETS, refuse
 from gridaccord.scenario.scenario import Scenario
@@ -21,10 +20,11 @@ from gridaccord.studies.adequacy.result import Adequacy, Records, empty_records
 from gridaccord.studies.adequacy.sample import sampled
 from gridaccord.studies.adequacy.year import Year
 from gridaccord.studies.tasks.options import TaskOptions
-from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
+from gridaccord.studies.tasks.task import Crash
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, ServiceError
 from topology.grid import Case
 
 _SAMPLES_IN_TASK = 20

@@ -11,9 +11,8 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
-from actors.cluster.connection import OWN_CLUSTER
+from actors.cluster.address import OWN_CLUSTER
 from coordinator.commitment.stage import Say, quiet
-from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.kept_rules import kept_in_parts, without_kept_rules
@@ -28,9 +27,10 @@ from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.part import Part
 from gridaccord.studies.tasks.feeders import spread_feeders
 from gridaccord.studies.tasks.options import TaskOptions
-from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
-from gridaccord_base.errors import GridAccordError
+from gridaccord.studies.tasks.task import Crash
+from gridaccord_base.errors import GridAccordError, ServiceError
 from topology.budgets import Usage, without_kept_budgets
 from topology.grid import Case
 

@@ -40,7 +40,7 @@ class YearHolder(Holder):
     ) -> dict[int, Any]:
         """An `Ask`. On another machine, the `libraries` must have the versions of the caller."""
         if libraries and not self._programs:
-            from gridaccord.studies.tasks.pool import check_libraries
+            from gridaccord.studies.tasks.task import check_libraries
 
             check_libraries(libraries)
         answers = {}

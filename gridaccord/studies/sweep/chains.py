@@ -18,7 +18,7 @@ from pathlib import Path
 import pyarrow as pa
 from pydantic import JsonValue
 
-from actors.cluster.connection import OWN_CLUSTER, is_own_cluster
+from actors.cluster.address import OWN_CLUSTER, is_own_cluster
 from actors.cluster.machines import disk
 from coordinator.commitment.stage import Say
 from gridaccord.figures.columns import Column
@@ -26,8 +26,9 @@ from gridaccord.scenario.scenario import HeldCase, Scenario
 from gridaccord.studies.parts.inputs import sent_case
 from gridaccord.studies.sweep.columns import DIAGNOSTICS, OWN_COLUMNS, TOTALS
 from gridaccord.studies.sweep.combinations import Combination
-from gridaccord.studies.tasks.pool import Crash, TaskPool, reserved_cpus, usable_cores
+from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
+from gridaccord.studies.tasks.task import Crash, usable_cores
 from gridaccord_base.settings import read_settings
 from topology.case_files import regions_file
 
@@ -191,10 +192,18 @@ class Workspace:
         disk.remove_folder(self._work)
 
 
+def _own_cpus(is_alone: bool) -> float:
+    if is_alone:
+        return usable_cores()
+    from gridaccord.studies.tasks.ray_queue import reserved_cpus
+
+    return reserved_cpus()
+
+
 def _make_run(runs: Runs, scenario: Scenario, inputs: RunInputs, is_alone: bool) -> tuple[Row, RunFiles]:
     """Make a run on this machine. If it `is_alone`, no other task runs here."""
     started_s = time.monotonic()
-    cpus = None if places_itself(scenario) and not runs.in_process else usable_cores() if is_alone else reserved_cpus()
+    cpus = None if places_itself(scenario) and not runs.in_process else _own_cpus(is_alone)
     with closing(Workspace(scenario, inputs)) as place:
         row = runs.make(place.scenario, place.folder)
         files = place.files()

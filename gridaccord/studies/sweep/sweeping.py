@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 import pyarrow as pa
 from pydantic import JsonValue
 
-from actors.cluster.connection import OWN_CLUSTER
+from actors.cluster.address import OWN_CLUSTER
 from actors.fleet.errors import FleetError
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.stage import Say, quiet
@@ -39,8 +39,9 @@ from gridaccord.studies.sweep.diagnostics import (
 from gridaccord.studies.sweep.hourly import job_of, row_of_job
 from gridaccord.studies.sweep.market_day import run_day
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
-from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
+from gridaccord.studies.tasks.task import Crash
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.verdicts import DiagnosticWarning, StrictError
 from topology.errors import GridError

@@ -11,13 +11,13 @@ from typing import Any
 
 import cloudpickle
 
-from actors.cluster.connection import connected, is_own_cluster
+from actors.cluster.address import is_own_cluster
 from actors.cluster.sources import library_versions
 from coordinator.market.feeder_bid import FeederMarket
 from gridaccord.scenario.feeder_workers import ArgumentsOf, Workers, using_workers
 from gridaccord.studies.tasks.holders import Holder, Holders
 from gridaccord.studies.tasks.options import TaskOptions
-from gridaccord.studies.tasks.pool import check_libraries
+from gridaccord.studies.tasks.task import check_libraries
 from gridaccord_base.garbage import YOUNG_OBJECTS, rare_collections
 from gridaccord_base.text import count_of
 
@@ -104,6 +104,8 @@ class _FeederActors(Workers):
         return {name: results[name] for name in names}
 
     def _start(self, feeders: int) -> Holders[str]:
+        from actors.cluster.connection import connected
+
         say, address, workers, _ = self._tasks
         self._connection.enter_context(connected(address, workers))
         self._holders = Holders(FeederHolder, (library_versions(),), feeders, _shown, self._tasks, LEAST_FEEDERS)

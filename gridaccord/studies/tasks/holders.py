@@ -12,9 +12,10 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from itertools import chain, repeat, zip_longest
 from typing import Any
 
-from coordinator.node.setup.errors import ServiceError
+from actors.cluster.address import is_own_cluster
 from gridaccord.studies.tasks.machines import WATCH_S, CpuWatch
 from gridaccord.studies.tasks.options import TaskOptions
+from gridaccord_base.errors import ServiceError
 from gridaccord_base.grouping import grouped
 
 _TRIES = 3
@@ -44,8 +45,6 @@ class Holders[Name: Hashable]:
         least_share: int = 1,
     ) -> None:
         import ray
-
-        from actors.cluster.connection import is_own_cluster
 
         self._holder = holder
         self._arguments = arguments

@@ -13,7 +13,7 @@ from gridaccord.studies.sweep import sweep_folder
 from gridaccord.studies.sweep.combinations import Sweep, read_sweep
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
 from gridaccord.studies.sweep.sweeping import run_combination, sweep
-from gridaccord.studies.tasks.pool import _call
+from gridaccord.studies.tasks.ray_queue import _call
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.studies.sweep.support import sweep_file
 from tests.gridaccord.support import two_buses

@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 from ray.exceptions import NodeDiedError, WorkerCrashedError
 
-from gridaccord.studies.tasks import pool
-from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks import ray_queue
+from gridaccord.studies.tasks.pool import TaskPool
+from gridaccord.studies.tasks.task import Crash
 
 
 class Cluster:
@@ -44,9 +45,9 @@ class Cluster:
 
 
 def outcome(monkeypatch, cluster, cpus=1, **options):
-    monkeypatch.setattr(pool, "ray", cluster)
-    monkeypatch.setattr(pool, "alive_nodes", cluster.nodes)
-    monkeypatch.setattr(pool, "time", SimpleNamespace(monotonic=lambda: cluster.now_s))
+    monkeypatch.setattr(ray_queue, "ray", cluster)
+    monkeypatch.setattr(ray_queue, "alive_nodes", cluster.nodes)
+    monkeypatch.setattr(ray_queue, "time", SimpleNamespace(monotonic=lambda: cluster.now_s))
     with TaskPool("auto", **options) as tasks:
         tasks.submit("key", "task", int, cpus=cpus)
         ((key, result),) = tasks.results()
