@@ -30,7 +30,7 @@ from benchmarks.service import raw_verification
 
 KIND = "against"
 _ROOT = Path(__file__).resolve().parent.parent
-_CONNECTION = Path("actors/cluster/connection.py")
+_CONNECTION = ("actors/cluster/address.py", "actors/cluster/connection.py")
 _ERROR_CHARACTERS = 600
 _SAMPLES = 5
 _PRICE_STEP = 1e-12
@@ -71,7 +71,8 @@ def checked_out(commit: str, folder: Path) -> Path:
     _call(_ROOT, ["git", "archive", "--output", str(archive), commit])
     _call(folder, ["tar", "-xf", str(archive)])
     # Earlier releases let Ray ask cloud services about the machine. Start Ray in the same way for both trees.
-    shutil.copy(_ROOT / _CONNECTION, folder / _CONNECTION)
+    for file in _CONNECTION:
+        shutil.copy(_ROOT / file, folder / file)
     return folder
 
 
