@@ -21,6 +21,7 @@ from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.curved_losses import LOSS_TOLERANCE
 from coordinator.market.direct import clearing as direct
 from coordinator.market.direct.least_shifts import LeastShifts
+from coordinator.market.direct.loss_clearing import LossClearing
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.losses import Losses
@@ -132,12 +133,16 @@ class DirectClearing:
 
         A network with losses needs its `cut`, because each region buys the losses of its own zones.
         """
-        losses = None
+        self._direct: direct.DirectClearing
         self._region_of_bus = None
         if cut is not None and network.resistance is not None:
             losses = joined_losses(network, cut.regions, cut.tie_branches, [None] * len(cut.regions))
+            self._direct = LossClearing(network, rules, losses)
             self._region_of_bus = cut.member_of_bus
-        self._direct, self._site, self._rules = direct.DirectClearing(network, rules, losses), site, rules
+        else:
+            self._direct = direct.DirectClearing(network, rules)
+        self._site = site
+        self._rules = rules
         self._network, self._sites = network, len(network.site_ids)
         self._names = names
         self._least_shifts = LeastShifts(network, rules)

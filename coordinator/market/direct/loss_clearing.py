@@ -1,0 +1,226 @@
+"""Clears the intervals of a network with losses directly, by the passes of Newton's method in `curved_losses`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+from threadpoolctl import ThreadpoolController
+
+from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, loss_error
+from coordinator.market.direct.clearing import NEAR_PER_MWH, Direct, DirectClearing, Guided
+from coordinator.market.direct.fair_shares import Effects, Room, Steps, mixture, shared_fairly
+from coordinator.market.direct.loss_guide import Curvature, LossGuide
+from coordinator.market.direct.program import Guide, Optimum
+from coordinator.market.errors import FixedPointRangeError, SolverError
+from coordinator.market.last_mw import NO_ANCHORS
+from coordinator.market.losses import Losses
+from coordinator.market.offers import MICRO, MarketRules, StepLoads
+from coordinator.market.sites import site_entries, values_at_sites
+from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
+from topology.dc import DcNetwork
+
+_BLAS = ThreadpoolController().select(user_api="blas")
+"""The passes for losses have many small matrices. More threads would only use a core while they wait."""
+
+
+class _Offers(NamedTuple):
+    """The steps of an interval, and the fixed injection at each site."""
+
+    site: IntArray
+    width_w: FloatArray
+    price_per_mwh: FloatArray
+    fixed_w: FloatArray
+
+    def site_w(self, accepted_w: FloatArray) -> FloatArray:
+        return self.fixed_w + np.bincount(self.site, accepted_w, len(self.fixed_w))
+
+
+class _Pass(NamedTuple):
+    """The optimum of a pass of Newton's method, and the rows for losses with its tolls."""
+
+    optimum: Optimum
+    losses: Losses
+    has_curvature: BoolArray
+
+
+class LossClearing(DirectClearing):
+    """Each pass changes the rows for losses in the program of the direct clearing."""
+
+    def __init__(self, network: DcNetwork, rules: MarketRules, losses: Losses) -> None:
+        """`losses` has the zones."""
+        super().__init__(network, rules, losses)
+        self._no_losses = Losses.none_yet(losses.ends, losses.zone)
+
+    def clear(
+        self,
+        site: IntArray,
+        width_w: FloatArray,
+        price_per_mwh: FloatArray,
+        fixed_w: FloatArray,
+        loads: StepLoads | None = None,
+        *,
+        prices_last_mw: bool = False,
+        anchors: IntArray = NO_ANCHORS,
+    ) -> Direct | None:
+        """Return the optimum, or None if only a coupling can decide it. With losses, the rules choose the prices."""
+        if not self._zones:
+            return super().clear(
+                site, width_w, price_per_mwh, fixed_w, loads, prices_last_mw=prices_last_mw, anchors=anchors
+            )
+        if not self._is_able or self._following or not self._rules.curves_losses:
+            return None
+        self._review()
+        try:
+            with _BLAS.limit(limits=1):
+                return self._after_passes(_Offers(site, width_w, price_per_mwh, fixed_w), anchors)
+        except SolverError, FixedPointRangeError:
+            return None
+
+    def _after_passes(self, offers: _Offers, anchors: IntArray) -> Direct | None:
+        """Run Newton's method from the optimum without losses, so that no earlier interval matters. Raises SolverError.
+
+        A pass needs the linear program only for the rules of ties and prices. If neither has a choice in the first
+        pass, the quadratic program continues alone until it has converged.
+        """
+        no_losses = self._no_losses
+        series = CurvedLosses.none_yet(no_losses)
+        self._use_losses(no_losses)
+        if (exact := self._exact_pass(offers, anchors)) is None:
+            return None
+        optimum, lmp, flow_w = exact
+        losses = no_losses
+        lmp_at_sites = values_at_sites(self._network, lmp)
+        guide = LossGuide(*offers, lmp_at_sites, self._rules.line_violation_micro_per_mwh / MICRO)
+        has_free_losses = bool((np.abs(lmp[no_losses.ends.bus]) < NEAR_PER_MWH).any())
+        needs_rules = has_free_losses or not optimum.is_unique
+        curved: _Pass | None = None
+        for _pass in range(MOST_PASSES):
+            losses = self._solved_losses(losses, optimum)
+            better = series.following(losses, to_whole(flow_w), lmp * PER_MWH, self._rules)
+            if better is not None:
+                series = better
+                curved = self._curved_pass(offers, guide, series, optimum)
+                optimum, losses, _ = curved
+            elif needs_rules or curved is None:
+                return self._result_with_losses(offers, optimum, lmp, flow_w, losses)
+            needs_rules |= better is None
+            if not needs_rules:
+                lmp = self._lmp(optimum.duals, losses)
+                flow_w = self.flow_w(offers.site_w(optimum.accepted_w), optimum.link_w)
+            elif (exact := self._exact_pass(offers, anchors, curved)) is None:
+                return None
+            else:
+                optimum, lmp, flow_w = exact
+        return None
+
+    def _exact_pass(
+        self, offers: _Offers, anchors: IntArray, curved: _Pass | None = None
+    ) -> tuple[Optimum, FloatArray, FloatArray] | None:
+        """Return the optimum near that of a pass, by the rules for ties and prices, with its LMPs and flows."""
+        guided = None if curved is None else self._guided_by(curved)
+        solved = self._within_limits(*offers, offers.width_w > 0, None, anchors, guided)
+        # The quadratic program knows nothing of links that must choose one direction.
+        if solved is None or self._directions.closed.size:
+            return None
+        optimum = self._with_chosen_prices(solved[0])
+        return optimum, optimum.duals @ self._factors + (guided.toll_per_mwh if guided else 0.0), solved[2]
+
+    def _guided_by(self, curved: _Pass) -> Guided:
+        toll_per_mwh = self._toll_at_buses(curved.losses)
+        tolls = self._rows(toll_per_mwh[None], *np.zeros((2, 1)))
+        guide = Guide(curved.optimum.accepted_w, curved.optimum.link_w, tolls.at_site[0], tolls.at_link[0])
+        return Guided(guide, toll_per_mwh, partial(self._shared_with_losses, curved))
+
+    def _curved_pass(self, offers: _Offers, guide: LossGuide, series: CurvedLosses, start: Optimum) -> _Pass:
+        """Return the optimum of a series, with all limits that it reaches."""
+        network = self._network
+        self._use_losses(series.losses)
+        rise, centre_w = series.of_lines(network.branch_count)
+        start_w = self.flow_w(offers.site_w(start.accepted_w), start.link_w)
+        off_centre_w = start_w - centre_w
+        # A toll is a shadow price, so a positive one pays for flow.
+        marginal = rise * off_centre_w - series.losses.line_toll(network.branch_count)
+        size_w = max(np.abs(start_w).max(initial=0), np.abs(offers.fixed_w).max(initial=0) / 16)
+        curvature = Curvature(marginal, rise, self._response, size_w)
+
+        def priced(duals: FloatArray, move_w: FloatArray) -> FloatArray:
+            return values_at_sites(network, self._lmp(duals, series.after_move(off_centre_w + move_w)))
+
+        while True:
+            start = start._replace(overload_w=np.zeros(len(self._kind)))
+            optimum, move_w = guide.optimum(start, self.rows, self._link_bounds_w(), curvature, priced)
+            if not self.add_reached_limits(start_w + move_w):
+                return _Pass(optimum, series.after_move(off_centre_w + move_w), rise > 0)
+
+    def _response(self, movers: IntArray) -> FloatArray:
+        """Return the flows that a watt adds at each of these sorted sites. Links and then zones count as sites."""
+        network = self._network
+        first_link = len(network.site_ids)
+        first_zone = first_link + len(network.link_ids)
+        sites, links, zones = np.split(movers, np.searchsorted(movers, [first_link, first_zone]))
+        injection = np.zeros((network.bus_count, len(movers)))
+        bus, column, ratio = site_entries(network, sites)
+        np.add.at(injection, (bus, column), ratio)
+        column = len(sites) + np.arange(len(links))
+        injection[network.link_to[links - first_link], column] += 1
+        injection[network.link_from[links - first_link], column] -= 1
+        injection[:, len(sites) + len(links) :] = -self._loss_shares[:, zones - first_zone]
+        return self._transfer.flows(injection)
+
+    def _lmp(self, duals: FloatArray, losses: Losses) -> FloatArray:
+        return np.asarray(duals @ self._factors + self._toll_at_buses(losses), dtype=np.float64)
+
+    def _toll_at_buses(self, losses: Losses) -> FloatArray:
+        return self._transfer.congestion_prices(losses.line_toll(self._network.branch_count) / PER_MWH)
+
+    def _solved_losses(self, losses: Losses, optimum: Optimum) -> Losses:
+        # A zone without a row may get any price from the solver.
+        price = optimum.duals[self._balances :][: self._zones] * PER_MWH * (losses.range_w > 0)
+        violation_w = optimum.overload_w[: self._zones]
+        return losses.solved(to_whole(price), to_whole(violation_w), to_whole(optimum.link_w[-self._zones :]))
+
+    def _result_with_losses(
+        self, offers: _Offers, optimum: Optimum, lmp: FloatArray, flow_w: FloatArray, losses: Losses
+    ) -> Direct | None:
+        """Return the result, or None if a zone lacks its losses, or if a coupling might find another optimum."""
+        if losses.violation_w.any():
+            return None
+        whole_w = to_whole(flow_w)
+        losses = losses.in_slopes(whole_w)
+        link_w = optimum.link_w[: -self._zones]
+        if (lmp < 0).any():
+            is_offered = offers.width_w > 0
+            site = offers.site[is_offered]
+            margin = offers.price_per_mwh[is_offered] - values_at_sites(self._network, lmp)[site]
+            traded_w = offers.fixed_w.clip(min=0).sum() + optimum.accepted_w.sum()
+            error = loss_error(losses, whole_w, lmp * PER_MWH, self._rules)
+            if error.allows_other_optima(site, margin, len(link_w), traded_w):
+                return None
+        limits, rows, line_price = self._results(optimum, flow_w)
+        line_price = losses.line_price(len(flow_w)) + (0 if line_price is None else line_price)
+        return Direct(optimum.accepted_w, lmp, flow_w, link_w, optimum.is_unique, limits, (*rows, losses), line_price)
+
+    def _shared_with_losses(
+        self, curved: _Pass, steps: Steps, optimum: Optimum, site_w: FloatArray, sites: IntArray
+    ) -> FloatArray:
+        """Return the accepted power by the fair rule. Free losses follow the shares, so they change in `optimum`."""
+        range_w = curved.losses.range_w.astype(np.float64)
+        component = self._network.components[np.unique(curved.losses.zone, return_index=True)[1]]
+        spared = np.zeros(self._zones), 2 * range_w, range_w - optimum.link_w[-self._zones :], component, range_w >= 0
+        room = self._room(optimum, site_w, sites)
+        rows = self._program.rows
+        effects = np.hstack([rows.at_site[self._balances :, sites], -rows.at_link[self._balances :, -self._zones :]])
+        # Equal steps must not move a flow whose losses cost money. One mixture of these flows stands for all.
+        held = self._transfer.congestion_prices(mixture(len(curved.has_curvature)) * curved.has_curvature)
+        of_held = np.append(values_at_sites(self._network, held)[sites], held @ self._loss_shares)
+        room = Room(
+            Effects.of(np.vstack([effects, of_held])),
+            np.append(room.above_w, 0),
+            np.append(room.below_w, 0),
+            np.append(room.is_priced, True),
+        )
+        fair_w = shared_fairly(Steps._make(map(np.append, steps, spared)), room)
+        optimum.link_w[-self._zones :] = range_w - fair_w[len(sites) :]
+        return fair_w[: len(sites)]
