@@ -6,9 +6,17 @@ from functools import partial
 from typing import NamedTuple
 
 import numpy as np
+from scipy.linalg import null_space
 from threadpoolctl import ThreadpoolController
 
-from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, loss_error
+from coordinator.market.curved_losses import (
+    MOST_PASSES,
+    PER_MWH,
+    PRICE_TOLERANCE,
+    CurvedLosses,
+    line_curvature,
+    loss_error,
+)
 from coordinator.market.direct.clearing import NEAR_PER_MWH, Direct, DirectClearing, Guided
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, mixture, shared_fairly
 from coordinator.market.direct.loss_guide import Curvature, LossGuide
@@ -21,6 +29,9 @@ from coordinator.market.sites import site_entries, values_at_sites
 from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork
 
+_NO_MARGIN_PER_MWH = 1e-12
+_CONCAVE_WEIGHT = 2
+"""Lines with negative prices count so many times, because the marginal losses change during a large move."""
 _BLAS = ThreadpoolController().select(user_api="blas")
 """The passes for losses have many small matrices. More threads would only use a core while they wait."""
 
@@ -190,17 +201,41 @@ class LossClearing(DirectClearing):
         whole_w = to_whole(flow_w)
         losses = losses.in_slopes(whole_w)
         link_w = optimum.link_w[: -self._zones]
-        if (lmp < 0).any():
-            is_offered = offers.width_w > 0
-            site = offers.site[is_offered]
-            margin = offers.price_per_mwh[is_offered] - values_at_sites(self._network, lmp)[site]
-            traded_w = offers.fixed_w.clip(min=0).sum() + optimum.accepted_w.sum()
-            error = loss_error(losses, whole_w, lmp * PER_MWH, self._rules)
-            if error.allows_other_optima(site, margin, len(link_w), traded_w):
-                return None
+        if (lmp < 0).any() and self._may_have_other_optima(offers, optimum, lmp, whole_w, losses):
+            return None
         limits, rows, line_price = self._results(optimum, flow_w)
         line_price = losses.line_price(len(flow_w)) + (0 if line_price is None else line_price)
         return Direct(optimum.accepted_w, lmp, flow_w, link_w, optimum.is_unique, limits, (*rows, losses), line_price)
+
+    def _may_have_other_optima(
+        self, offers: _Offers, optimum: Optimum, lmp: FloatArray, flow_w: IntArray, losses: Losses
+    ) -> bool:
+        """Return whether lines with negative prices may make a distant dispatch cheaper.
+
+        Away from the optimum, the cost changes by at least sum(|margin * move|) + sum(curvature * flow_move**2) / 2.
+        No step moves beyond its width, so the first sum is at least that of stiffness * move**2 / 2 over the sites,
+        with stiffness = 2 / sum(width / |margin|). No move pays if this quadratic form is nowhere negative.
+        """
+        is_offered = offers.width_w > 0
+        site = offers.site[is_offered]
+        margin = offers.price_per_mwh[is_offered] - values_at_sites(self._network, lmp)[site]
+        traded_w = offers.fixed_w.clip(min=0).sum() + optimum.accepted_w.sum()
+        error = loss_error(losses, flow_w, lmp * PER_MWH, self._rules)
+        if not error.allows_other_optima(site, margin, len(self._network.link_ids), traded_w):
+            return False
+        sites = error.rival_sites(site, margin, traded_w)
+        links = np.flatnonzero(np.less(*self._link_bounds_w()))
+        movers = np.append(sites, len(offers.fixed_w) + links)
+        softness = np.bincount(site, offers.width_w[is_offered] / np.maximum(np.abs(margin), _NO_MARGIN_PER_MWH))
+        stiffness = np.append(2 / softness[sites], np.zeros(len(links)))
+        curvature = line_curvature(losses, lmp)
+        response = self._response(movers)
+        form = response.T * np.minimum(curvature, _CONCAVE_WEIGHT * curvature) @ response + np.diag(stiffness)
+        # Only moves that keep the balances and produce the losses of each zone are possible.
+        equations = slice(self._balances + self._zones)
+        moves = null_space(np.hstack([self.rows.at_site[equations], self.rows.at_link[equations]])[:, movers])
+        least = np.linalg.eigvalsh(moves.T @ form @ moves).min(initial=0)
+        return bool(-least * traded_w / 2 > PRICE_TOLERANCE / PER_MWH)
 
     def _shared_with_losses(
         self, curved: _Pass, steps: Steps, optimum: Optimum, site_w: FloatArray, sites: IntArray

@@ -6,7 +6,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
+import gridaccord as ga
 from gridaccord.simulation.clearing import CoupledClearing
+from gridaccord_base.release import ROOT
 from tests.gridaccord.markets.support.markets import market_of, rows
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.StudyWarning")
@@ -86,6 +88,25 @@ def test_direct_clearing_equals_the_coupling(kind):
 def test_direct_clearing_equals_the_coupling_in_more_markets(seed):
     for kind in KINDS:
         assert_equal(kind, seed)
+
+
+@pytest.mark.parametrize(("seed", "couplings"), [(2, 0), (1, HOURS)], ids=["convex", "concave"])
+def test_negative_prices_need_the_coupling_only_if_a_distant_dispatch_may_be_cheaper(seed, couplings):
+    direct, coupled, count = both_ways(drawn_market("paid wind", seed))
+    assert (direct.lmp.min(axis=1) < 0).all()
+    assert count == couplings
+    assert direct.dispatch.to_numpy() == pytest.approx(coupled.dispatch.to_numpy(), abs=0.1)
+
+
+@pytest.mark.slow
+def test_a_windy_day_with_negative_prices_in_a_corner_needs_no_coupling():
+    study = ga.Study(ROOT / "examples/rts_gmlc/2020-01-27", losses=True, commitment=False, intervals=12)
+    with patch.object(CoupledClearing, "clear", side_effect=AssertionError("the regions have coupled")):
+        direct = study.simulate()
+    coupled = study.simulate(coupled=True)
+    assert direct.lmp.to_numpy().min() < -1
+    assert direct.totals["total_cost"] == pytest.approx(coupled.totals["total_cost"], rel=1e-5)
+    assert direct.lmp.to_numpy() == pytest.approx(coupled.lmp.to_numpy(), abs=0.01)
 
 
 def test_the_last_mw_sets_the_price_if_demand_and_losses_use_up_a_unit():
