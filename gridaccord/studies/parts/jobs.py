@@ -2,6 +2,9 @@
 
 The inputs of a part follow from the study and from the final result of the part before it. So neither the number of
 workers nor an interruption changes a result.
+
+A part that begins before the one before has ended must guess its state, and runs again if the guess was wrong. So each
+worker takes consecutive parts, and only the first of them guesses.
 """
 
 from __future__ import annotations
@@ -105,6 +108,8 @@ class JobRunner:
         self._days_left: dict[Job, dict[int, float]] = {}
         """For each part that waits or runs."""
         self._all_days_left = 0.0
+        self._held: dict[Job, dict[int, Span]] = {}
+        """The parts that are due, but wait for the part before or for a free worker."""
 
     def finished(self) -> Iterator[Job]:
         """Yield each job once its folder is complete, or once all parts that do not fail are stored.
@@ -126,6 +131,7 @@ class JobRunner:
 
         for (job, number), result in self._pool.results(on_step):
             self._keep(job, number, result)
+            self._start_next(job, number, result)
             if self._days_left[job]:
                 continue
             if self._advance(job):
@@ -156,12 +162,35 @@ class JobRunner:
         due = job.due()
         job.rounds += 1
         for number, span in due.items():
-            arguments = job.inputs, self._shared(job.case), span, job.observe
-            self._pool.submit((job, number), f"{job.name}, part {number}", _part_or_error, *arguments)
             self._set_days_left(job, number, span.days)
+        self._held[job] = dict(due)
+        width = min(self._pool.width or len(due), len(due))
+        numbers = [*due]
+        for place in range(width):
+            self._start(job, numbers[place * len(numbers) // width])
         if not due:
             job.finish()
         return bool(due)
+
+    def _start_next(self, job: Job, ended: int, result: Part | GridAccordError | Crash) -> None:
+        """Let a free worker continue with the following part, or else take over half of the parts that wait."""
+        held = self._held[job]
+        if not held:
+            return
+        if ended + 1 in held:
+            number = ended + 1
+            if isinstance(result, Part):
+                held[number] = _following(job.spans[number], cast(Notes, job.folder.notes(ended)))
+        else:
+            # A part that follows none of the unfinished ones needs no guess.
+            ready = (number for number in held if number - 1 not in self._days_left[job])
+            number = next(ready, [*held][len(held) // 2])
+        # It goes before the parts of later jobs, so that the jobs end one after the other.
+        self._start(job, number, is_next=True)
+
+    def _start(self, job: Job, number: int, *, is_next: bool = False) -> None:
+        arguments = job.inputs, self._shared(job.case), self._held[job].pop(number), job.observe
+        self._pool.submit((job, number), f"{job.name}, part {number}", _part_or_error, *arguments, is_next=is_next)
 
     def _keep(self, job: Job, number: int, result: Part | GridAccordError | Crash) -> None:
         self._all_days_left -= self._days_left[job].pop(number)

@@ -19,6 +19,7 @@ class _LocalQueue:
     """Runs one task after the other in this process."""
 
     def __init__(self) -> None:
+        self.width: int | None = 1
         self._waiting: deque[Task] = deque()
 
     def close(self) -> None:
@@ -27,8 +28,8 @@ class _LocalQueue:
     def shared(self, value: object) -> Any:
         return value
 
-    def add(self, task: Task) -> None:
-        self._waiting.append(task)
+    def add(self, task: Task, *, is_next: bool) -> None:
+        self._waiting.insert(0 if is_next else len(self._waiting), task)
 
     def messages(self) -> Iterator[tuple[Task, object]]:
         while self._waiting:
@@ -66,19 +67,31 @@ class TaskPool:
     def __exit__(self, *_: object) -> None:
         self._queue.close()
 
+    @property
+    def width(self) -> int | None:
+        """The most tasks that run at a time. It is None for a cluster that may grow."""
+        return self._queue.width
+
     def shared(self, value: object) -> Any:
         """Return an argument that stands for a large value. Each machine gets it once, and must not change it."""
         return self._queue.shared(value)
 
     def submit(
-        self, key: object, name: str, function: Callable[..., object], *arguments: object, cpus: int = 1
+        self,
+        key: object,
+        name: str,
+        function: Callable[..., object],
+        *arguments: object,
+        cpus: int = 1,
+        is_next: bool = False,
     ) -> None:
         """Add a task, also while `results` is being read. Messages and Ray show its `name`.
 
         A long task may be a generator, which yields how much of its work it has done, and returns its result.
         The task reserves its `cpus`, or all those of the largest machine if that has fewer.
+        One that `is_next` goes before those that wait.
         """
-        self._queue.add(Task(key, name, function, arguments, cpus))
+        self._queue.add(Task(key, name, function, arguments, cpus), is_next=is_next)
 
     def results(self, on_step: Callable[[Any, float], None] = lambda *_: None) -> Iterator[tuple[Any, Any]]:
         """Yield the key of each task with its result or its `Crash`. `on_step` gets what generators yield.

@@ -17,6 +17,7 @@ import ray
 from ray.exceptions import NodeDiedError, RayError, RayTaskError
 from ray.util.client import ray as ray_client
 
+from actors.cluster.address import is_own_cluster
 from actors.cluster.connection import alive_nodes, connected
 from actors.cluster.sources import library_versions
 from coordinator.commitment.stage import Say
@@ -41,6 +42,8 @@ class RayQueue:
     """Starts at most `workers` tasks at a time. Ray starts when it is first needed, with `own_cpus` if it is local."""
 
     def __init__(self, address: str | None, workers: int | None, own_cpus: int | None, notice: Say) -> None:
+        is_local = is_own_cluster(address) and not ray.is_initialized()
+        self.width = workers or (usable_cores() if is_local else None)
         self._address = address
         self._workers = workers
         self._own_cpus = own_cpus
@@ -62,8 +65,8 @@ class RayQueue:
         self._connect()
         return ray.put(value)
 
-    def add(self, task: Task) -> None:
-        self._waiting.append(task)
+    def add(self, task: Task, *, is_next: bool) -> None:
+        self._waiting.insert(0 if is_next else len(self._waiting), task)
 
     def messages(self) -> Iterator[tuple[Task, object]]:
         return ((task, message) for task, message in self._all_messages() if task.key is not _PROBE)

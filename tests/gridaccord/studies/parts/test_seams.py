@@ -9,9 +9,10 @@ import pytest
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
 from gridaccord.scenario.look_ahead import outlook
-from gridaccord.studies.parts import worker
+from gridaccord.studies.parts import jobs, worker
 from gridaccord.studies.sweep.sweeping import run_combination
-from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns
+from gridaccord.studies.tasks.pool import TaskPool
+from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, assert_same, in_parts, towns
 from tests.support.diagnostics import raised
 from topology.grid import StoreRow, UnitRules
 
@@ -110,7 +111,14 @@ def test_parts_follow_the_undivided_plan_and_repeat_no_work(has_windows, monkeyp
         pd.testing.assert_frame_equal(getattr(divided, name), getattr(whole, name), atol=1e-4, obj=name)
 
 
+@pytest.fixture(params=[1, None], ids=["in turn", "all at once"])
+def _any_width(request, monkeypatch):
+    """Parts that begin at once guess their states, as on a large cluster."""
+    monkeypatch.setattr(TaskPool, "width", request.param)
+
+
 @pytest.mark.heavy
+@pytest.mark.usefixtures("_any_width")
 def test_a_part_runs_again_if_the_one_before_leaves_too_little():
     study = ga.Study(towns(DEMAND_MW[np.arange(36) - 3]), batteries=[BATTERY], part_days=1, commitment=False)
     result = study.simulate({"battery-hill": Seller}, workers=1)
@@ -119,6 +127,7 @@ def test_a_part_runs_again_if_the_one_before_leaves_too_little():
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("_any_width")
 def test_a_store_that_ends_a_part_fuller_than_planned_keeps_its_energy():
     study = ga.Study(towns(), batteries=[BATTERY], part_days=3, commitment=False)
     result = study.simulate({"battery-hill": Hoarder}, workers=1)
@@ -128,6 +137,7 @@ def test_a_store_that_ends_a_part_fuller_than_planned_keeps_its_energy():
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"pricing": "zonal"}, {"day_ahead": True}], ids=str)
+@pytest.mark.usefixtures("_any_width")
 def test_a_unit_rests_and_ramps_across_seams(keys):
     """Coal stops at once, and rests for 40 hours. It starts at 20 MW, and gains 4 MW a step until the line is full."""
     coal = UnitRules("coal", min_down_h=40, ramp_up_mw_per_h=1, start_costs=((0, 500),))
@@ -138,6 +148,22 @@ def test_a_unit_rests_and_ramps_across_seams(keys):
     assert [diagnostic.code for diagnostic in result.diagnostics if diagnostic in result.warnings] == [
         "cheaper-optimum"
     ]
+
+
+@pytest.mark.slow
+def test_one_worker_runs_each_part_once_and_has_the_result_of_many(monkeypatch):
+    """Coal stops on the first day and rests for 70 hours, which no warm-up of a day can know."""
+    coal = UnitRules("coal", min_down_h=70, ramp_up_mw_per_h=1, start_costs=((0, 500),))
+    case = towns([0] * 3 + [120] * 21, coal, times=TIMES[:24])
+    runs = Mock(wraps=jobs.run_part)
+    monkeypatch.setattr(jobs, "run_part", runs)
+    in_turn = in_parts(case, commitment=True, part_days=1)
+    assert runs.call_count == 4
+    for width in (2, None):
+        runs.reset_mock()
+        monkeypatch.setattr(TaskPool, "width", width)
+        assert_same(in_parts(case, commitment=True, part_days=1), in_turn)
+        assert runs.call_count > 4
 
 
 @pytest.mark.slow
