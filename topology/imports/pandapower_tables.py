@@ -116,7 +116,7 @@ def read_elements(path: Path) -> Tables:
 def unwrapped(wrapper: Any) -> Any:
     """Return the JSON value that pandapower has wrapped, with the name of its class."""
     inner = wrapper.get("_object", wrapper)
-    # A year of profiles has millions of numbers, which this parser reads twice as fast as Python's own.
+    # The series of controllers can have millions of numbers, which this parser reads twice as fast as Python's own.
     return from_json(inner) if isinstance(inner, str) else inner
 
 

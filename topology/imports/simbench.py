@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from datetime import UTC, date, datetime, time
 from functools import lru_cache
 from typing import Any
@@ -9,12 +11,15 @@ from zoneinfo import ZoneInfo
 
 import numpy as np
 
+from gridaccord_base.json_text import json_text
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.imports.pandapower_tables import Element, unwrapped
 
 _CLOCK = ZoneInfo("Europe/Berlin")
 _TIME = "time"
+_COMPACT_HEAD = re.compile(r'\{"columns":(\[[^\]]*\]),"index":\[[^\]]*\],"data":\[\[')
+"""How pandas begins a table, up to its first value."""
 _REMEDY = "save the network with the profiles as SimBench gives them"
 
 
@@ -25,10 +30,11 @@ class Profiles:
         self._factors: dict[tuple[str, str], FloatArray] = {}
         labels: tuple[str, ...] = ()
         try:
-            for kind, table in zip(tables, map(unwrapped, tables.values()), strict=True):
-                if not (table["columns"] and table["data"]):
+            for kind, table in tables.items():
+                names, rows = _names_and_rows(table)
+                if not (names and rows):
                     continue
-                own_labels, factors = _columns(table["columns"], table["data"])
+                own_labels, factors = _columns(names, rows)
                 labels = labels or own_labels
                 if own_labels != labels:
                     raise ValueError("their tables have different times")
@@ -56,14 +62,36 @@ class Profiles:
         return factors
 
 
-def _columns(names: list[str], rows: list[list[Any]]) -> tuple[tuple[str, ...], dict[str, FloatArray]]:
-    """Return the times of a table, and its other columns by name. The rows lose their times."""
+def _names_and_rows(table: Any) -> tuple[list[str], str]:
+    """Return the columns of a table, and its rows as CSV. Its millions of numbers need not become Python's objects."""
+    text = table.get("_object")
+    if isinstance(text, str) and (head := _COMPACT_HEAD.match(text)) and text.endswith("]]}"):
+        names = json.loads(head[1])
+        rows = text[head.end() : -len("]]}")]
+    else:
+        content = unwrapped(table)
+        names = content["columns"]
+        rows = json_text(content["data"], separators=(",", ":"))[len("[[") : -len("]]")]
+    return names, rows.replace("],[", "\n")
+
+
+def _columns(names: list[str], rows: str) -> tuple[tuple[str, ...], dict[str, FloatArray]]:
+    """Return the times of a table, and its other columns by name."""
+    # Clearing a network without profiles needs no Arrow.
+    import pyarrow as pa
+    from pyarrow import csv
+
     if _TIME not in names:
         raise ValueError(f"a table lacks the column {_TIME}")
-    place = names.index(_TIME)
-    labels = tuple(row.pop(place) for row in rows)
-    columns = np.array(rows, dtype=np.float64).T.copy()
-    return labels, dict(zip(names[:place] + names[place + 1 :], columns, strict=True))
+    types = {name: pa.string() if name == _TIME else pa.float64() for name in names}
+    table = csv.read_csv(
+        pa.BufferReader(f"{rows}\n".encode()),
+        csv.ReadOptions(column_names=names, use_threads=False),
+        convert_options=csv.ConvertOptions(column_types=types),
+    )
+    columns = dict(zip(names, table.columns, strict=True))
+    labels = tuple(columns.pop(_TIME).to_pylist())
+    return labels, {name: np.array(column, dtype=np.float64) for name, column in columns.items()}
 
 
 def _key(kind: str, name: str) -> tuple[str, str]:

@@ -248,11 +248,14 @@ def test_a_dcline_without_a_limit_has_none(tmp_path):
     assert read_case(path).grid.links[0].max_mw == 1000
 
 
-def test_simbench_profiles_become_series(tmp_path):
+@pytest.mark.parametrize("separators", [(",", ":"), (", ", ": ")], ids=["as pandas writes", "with spaces"])
+def test_simbench_profiles_become_series(tmp_path, separators):
     times = [f"30.10.2016 {clock}" for clock in ("01:30", "02:00", "02:30", "02:00")]
     load = frame(time=times, H0_pload=[0.5, 1, 0, 1], H0_qload=[1, -1, 0, 2])
     profiles = {"load": load, "renewables": frame(time=times, PV=[0, 0.5, 1, 0])}
     profiles["storage"] = frame(time=times, PV=[-1] * 4)  # A store's profile may have the name of a generator's.
+    for table in profiles.values():
+        table["_object"] = json.dumps(json.loads(table["_object"]), separators=separators)
     sgen = frame(bus=[1, 1], p_mw=[8, 3], profile=["PV", None])
     case = read_case(pandapower(tmp_path, sgen=sgen, profiles=profiles))
     assert (case.table.times[-1], case.table.steps_s) == ("2016-10-30T02:00:00+01:00", (1800,) * 3)
@@ -263,6 +266,15 @@ def test_simbench_profiles_become_series(tmp_path):
         ("must_take", "sgen_0"): [0, 4, 8, 0],
         ("must_take", "sgen_1"): [3] * 4,
     }
+
+
+@pytest.mark.parametrize(
+    ("factor", "problem"), [(None, "has gaps"), (float("nan"), "has gaps"), ("high", "cannot be read")], ids=str
+)
+def test_a_simbench_profile_without_a_number_is_refused(tmp_path, factor, problem):
+    load = frame(time=["01.07.2016 12:00", "01.07.2016 13:00"], H0_pload=[0.5, factor])
+    with pytest.raises(GridError, match=problem):
+        read_case(pandapower(tmp_path, profiles={"load": load}))
 
 
 @pytest.mark.slow
