@@ -22,7 +22,7 @@ import grpc
 import ray
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from actors.cluster.address import OWN_CLUSTER, chosen_address
+from actors.cluster.address import OWN_CLUSTER, chosen_address, is_own_cluster
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
 from gridaccord_base.grouping import grouped
@@ -60,7 +60,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
     chosen = chosen_address(address)
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
-    if chosen == OWN_CLUSTER:
+    if is_own_cluster(address):
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
         with (
