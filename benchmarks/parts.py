@@ -42,7 +42,7 @@ MOST_DIFFERENCE = 0.005
 LEAST_SPEED_UP_PER_WORKER = 0.8
 MOST_CPU_RATIO = 1.15
 MOST_CPU_RATIO_OF_SHORT_PARTS = 2.7
-"""The limit for parts of under a week. They often run again, because their units began in another state."""
+"""The limit for parts of under a week. Their warm-up weighs more, and a worker's first part often runs again."""
 HOURS_PER_DAY = 24
 
 

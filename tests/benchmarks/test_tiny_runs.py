@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 import pytest
 
+from actors.cluster import connection
 from benchmarks import security
 from benchmarks.processes import ROOT, environment
 from benchmarks.studies import at_one_node, first_hours, measured, write_case
@@ -93,6 +94,12 @@ FORKED_RUNS = (
         "PASS  workers change no result",
         "grows by|times as fast",
     ),
+    Run(
+        "features --sizes tiny --hours 2 --seed 2 --only '^losses: (simulate|coupled)|^plain: gridaccord clear'",
+        "PASS  all work ends without an error: 3 of 3 .*\n.*PyPSA.*\nPASS  losses, tiny: the cost",
+        "as fast as PyPSA",
+    ),
+    Run("features --scenario examples/tie_line/base.yaml --against HEAD", r"base.yaml .*\d\.\d\d . +\d\.\d\d . - "),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
     Run("pypsa_benefit {pypsa_towns} --link coast town 10 --battery coast 5 --part-days 1", "undivided: 12,000 "),
@@ -151,6 +158,7 @@ WITHOUT_RUN = {
     "lost_hosts": "needs test hosts, on which test_lost_hosts.py runs its steps",
     "processes": "starts the nodes of other benchmarks",
     "skipping_clock": "is the clock of the benchmark of gateways",
+    "timed_work": "does the work of the benchmark of features",
     "tariffs": "needs PySAM; test_tariffs.py runs our side",
 }
 UNTRIED_OPTIONS = {"--quick", "--cases", "--assume"}
@@ -232,3 +240,8 @@ def test_assume_gets_the_market_that_the_study_gets(tmp_path):
         "cost_per_mwh": [20, 0],
     }
     assert np.allclose(measured(sys.executable, "gridaccord", write_case(single, tmp_path / "node")).prices, 20)
+
+
+def test_the_connection_has_the_names_that_earlier_trees_import():
+    """`checked_out` gives those trees today's connection to Ray."""
+    assert {"OWN_CLUSTER", "alive_nodes", "connect", "connected", "is_own_cluster"} <= vars(connection).keys()

@@ -1,8 +1,8 @@
 """A study in parts of some days, which run side by side. A seam is the time at which two parts meet.
 
 Each part is an ordinary simulation of its own days and the day before. The look-ahead of the whole study says how
-full the stores are at each seam, and what their energy is worth. A part runs again if the one before it
-leaves other levels. It also does if its warm-up has missed the state of a committed unit or a tap changer.
+full the stores are at each seam, and what their energy is worth. A part that has begun early runs again if the
+one before leaves other levels. It also does if its warm-up has missed the state of a committed unit or a tap changer.
 
 inputs      all that a worker needs, without any file
 strategies  refuses strategies that learn
