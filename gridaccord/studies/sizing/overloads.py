@@ -185,7 +185,7 @@ class TriedGrid:
         layout = self._layout
         failing = layout.outages[state]
         near, far = layout.firm_parts(state)
-        graph = nx.Graph()
+        graph: nx.Graph[int] = nx.Graph()
         graph.add_nodes_from((*near[failing], *far[failing]))
         for place in np.flatnonzero(self._is_built & ~np.isin(layout.circuits, failing)):
             graph.add_edge(near[layout.circuits[place]], far[layout.circuits[place]], place=place)
