@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, NamedTuple
 
+HOURS_PER_YEAR = 8760.0
 Kind = Literal["unit", "link", "line", "store", "energy"]
 """The size of a `store` is its power, and its capacity follows. That of an `energy` store is only its capacity."""
 ExtendableSizes = Mapping[str, float] | Literal["largest"] | None
@@ -26,7 +27,7 @@ class Candidate(NamedTuple):
     most: float
     cost: float
     """The cost of each MW or MWh beyond the `existing` size."""
-    cost_hours: float = 8760.0
+    cost_hours: float = HOURS_PER_YEAR
     """The weighted hours that the `cost` pays for."""
     module: float = 0.0
     """If this is not 0, the size is `module_base` and a whole number of modules."""
@@ -39,12 +40,25 @@ class Candidate(NamedTuple):
     """True for a new line that the grid lacks at the size 0. Any other line then still ties the angles of its ends."""
     circuits: tuple[str, ...] = ()
     """For a line whose modules are whole circuits: the branch of each module, in the order in which they are built."""
+    cost_steps: tuple[tuple[float, float], ...] = ()
+    """Ascending sizes, each with the cost of the capacity beyond it."""
+    first_year: int | None = None
+    lifetime_years: float | None = None
 
     @property
     def is_one_circuit(self) -> bool:
         """Whether this is a new line that is either missing or has one module. Its size then is its switch."""
         is_new = self.kind == "line" and not self.existing and (self.is_optional or self.least > 0)
         return is_new and self.most < 2 * self.module
+
+    def mean_cost(self, low: float, high: float) -> float:
+        """Return the mean cost of the capacity between two sizes."""
+        cost = self.cost
+        before = self.cost
+        for size, later in self.cost_steps:
+            cost += (later - before) * min(max(high - size, 0.0) / (high - low), 1.0)
+            before = later
+        return cost
 
     @property
     def unit(self) -> str:

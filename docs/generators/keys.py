@@ -17,7 +17,7 @@ from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.node.setup.home import NodeSettings
 from docs.generators.text import code_list, first_sentence, inline, sentence, table
-from gridaccord.scenario.scenario import MARKET_KEYS, STORE_KEYS, Scenario
+from gridaccord.scenario.scenario import MARKET_KEYS, PLAN_KEYS, STORE_KEYS, Scenario
 from gridaccord.studies.sweep.combinations import Study, SweepFile
 
 MEANINGS = {
@@ -172,6 +172,7 @@ def key_tables() -> dict[str, str]:
     found["candidate-keys"] = tables.table("scenario", sizing)
     for name, section in SCENARIO_SECTIONS.items():
         found[name] = tables.table("scenario", [scenario.pop(key) for key in section])
+    found["plan-keys"] = tables.table("scenario", [*map(scenario.pop, PLAN_KEYS)])
     return found | {
         "scenario-keys": tables.table("scenario", scenario.values()),
         "sweep-keys": tables.table("scenario", keys_of(SweepFile)),

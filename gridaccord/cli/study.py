@@ -183,19 +183,22 @@ def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
 
 def _show_sizing(sizing: Sizing, folder: Path, *, as_json: bool, details: bool) -> None:
     from gridaccord.report.compare.sizing import size_sections
-    from gridaccord.studies.sizing.choosing import SIZED_SCENARIO
+    from gridaccord.studies.sizing.choosing import SIZED_SCENARIO, period_scenario
 
     warnings = _warned(sizing.diagnostics, details=details)
     sized = str(folder / SIZED_SCENARIO)
     if as_json:
         echo(json_text(sizing.summary() | {"folder": str(folder), "scenario": sized}, indent=2, allow_nan=False))
         return
+    last_line = f"scenario with these sizes: {sized}"
+    if sizing.scenarios:
+        last_line = f"scenario of each period: {folder / period_scenario('YEAR')}"
     sections = [
         doubt_section(sizing.diagnostics, warnings),
         *size_sections(sizing),
         *remark_sections([remark for remark in sizing.diagnostics if remark.is_note]),
         warned_section(warnings),
-        whole([f"scenario with these sizes: {sized}"]),
+        whole([last_line]),
     ]
     show_screen(sections, details=details)
 

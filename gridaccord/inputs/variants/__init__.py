@@ -10,4 +10,5 @@ units     adds and changes units, with their costs and rules
 stores    adds, changes and removes stores
 cases     applies all entries to a case, and checks the result
 candidates  entries whose sizes a study chooses
+pathways  the periods of a plan, the rules between its candidates, and its alternatives
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import count, islice
+from itertools import count, islice, pairwise
 from math import floor, fsum, isclose
 from typing import Annotated, Any
 
@@ -20,6 +20,7 @@ from gridaccord.inputs.variants.lines import CircuitChange
 from gridaccord.inputs.variants.links import directions_of, whole_link
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
 from topology.composites import circuits_named
 from topology.errors import GridError
@@ -44,16 +45,25 @@ _IN_PROPORTION = {
 }
 """The series that follow the size of each kind of candidate."""
 _POWERS = (*_IN_PROPORTION["unit"], *_IN_PROPORTION["link"], *_IN_PROPORTION["line"])
-_OWN_KEYS = ("yearly_cost_per_mw", "least_mw", "module_mw", "circuits")
+_OWN_KEYS = ("yearly_cost_per_mw", "least_mw", "module_mw", "circuits", "cost_steps", "first_year", "lifetime_years")
 _OF_CIRCUIT = ("reactance_pu", "resistance_pu")
 _MOST_CIRCUITS = 100
 _ROUNDING_SHARE = 1e-6
+YearlyCost = Annotated[float, Field(ge=0, le=1e15, allow_inf_nan=False)]
+Year = Annotated[int, Field(ge=1900, le=2300)]
+
+
+class CostStep(Strict):
+    from_mw: Amount
+    """The total size at which this step begins."""
+    yearly_cost_per_mw: YearlyCost
+    """The cost of each MW beyond that size. It may be higher or lower than before."""
 
 
 class CandidateEntry(Change):
     """Adds or enlarges an element. The entry describes its largest size: `max_mw`, `rating_mw` or `discharge_mw`."""
 
-    yearly_cost_per_mw: Annotated[float, Field(ge=0, le=1e15, allow_inf_nan=False)]
+    yearly_cost_per_mw: YearlyCost
     """The annuity and upkeep of each new MW. For a store, it includes the capacity that comes with a MW."""
     least_mw: Amount | None = None
     """The smallest size. By default, this is the existing size. Below that, each closed MW saves its yearly cost."""
@@ -61,6 +71,12 @@ class CandidateEntry(Change):
     """Builds only whole modules of this size. A module below one watt is none, because a market counts whole watts."""
     circuits: bool = False
     """Makes each module of a line a whole circuit. It has the given `reactance_pu`, or else that of an existing one."""
+    cost_steps: tuple[CostStep, ...] = ()
+    """Other costs for larger sizes. They follow a period's `yearly_costs_per_mw` in proportion."""
+    first_year: Year | None = None
+    """With `periods`, the candidate can first grow in the first period that begins in this year or later."""
+    lifetime_years: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
+    """With `periods`, new capacity retires after these years, and costs nothing then. By default, it lasts."""
 
     @model_validator(mode="after")
     def _states_its_largest_size(self) -> CandidateEntry:
@@ -82,7 +98,19 @@ class CandidateEntry(Change):
             raise ValueError("a new store ends as it begins, and the study chooses that level; leave out initial_mwh")
         if (self.least_mw or 0) > self.largest_mw:
             raise ValueError(f"least_mw is above the largest size; lower it, or raise {keys[0]}")
+        edges_mw = (*(step.from_mw for step in self.cost_steps), self.largest_mw)
+        if any(low_mw >= high_mw for low_mw, high_mw in pairwise(edges_mw)):
+            raise ValueError(f"each step of the cost must begin above the one before, and below {keys[0]}")
         return self
+
+    def costing(self, yearly_cost_per_mw: float) -> CandidateEntry:
+        """Return the entry with another cost. Its further steps change in proportion, unless the first was free."""
+        factor = yearly_cost_per_mw / self.yearly_cost_per_mw if self.yearly_cost_per_mw else 1.0
+        steps = tuple(
+            CostStep(from_mw=step.from_mw, yearly_cost_per_mw=step.yearly_cost_per_mw * factor)
+            for step in self.cost_steps
+        )
+        return self.model_copy(update={"yearly_cost_per_mw": yearly_cost_per_mw, "cost_steps": steps})
 
     @property
     def values(self) -> dict[str, Any]:
@@ -222,7 +250,8 @@ def with_sizes(case: Case, entries: Mapping[int, CandidateEntry], sizes: Mapping
     resized = {}
     for number, entry in entries.items():
         if entry.id in candidates:
-            raise ConfigurationError(f"{KEY}[{number}]: two candidates have the id {entry.id}; give another id")
+            remedy = "give another id, or one entry with `cost_steps`"
+            raise ConfigurationError(f"{KEY}[{number}]: two candidates have the id {entry.id}; {remedy}")
         try:
             candidate = _candidate(case, entry)
         except GridError as error:
@@ -315,4 +344,7 @@ def _candidate(case: Case, entry: CandidateEntry) -> Candidate:
         module=module_mw if module_mw * W_PER_MW >= 1 else 0.0,
         module_base=existing_mw,
         is_optional=is_optional,
+        cost_steps=tuple((step.from_mw, step.yearly_cost_per_mw) for step in entry.cost_steps),
+        first_year=entry.first_year,
+        lifetime_years=entry.lifetime_years,
     )

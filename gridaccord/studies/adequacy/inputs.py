@@ -233,12 +233,18 @@ def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple
     given = {(entry.element, entry.id, entry.area) for entries in years.values() for entry in entries}
     for name, entries in sorted(years.items()):
         replaced = {(entry.element, entry.id, entry.area) for entry in entries}
-        kept = [entry for entry in scenario.series if (entry.element, entry.id, entry.area) not in replaced]
-        varied = scenario.model_copy(update={"series": (*entries, *kept)})
+        varied = with_series_replaced(scenario, entries)
         try:
             yield name, varied, _with_lacking_series(varied.completed(case), case, given - replaced)
         except ConfigurationError as error:
             raise ConfigurationError(f"weather year {name}: {error}") from None
+
+
+def with_series_replaced(scenario: Scenario, entries: Sequence[SeriesFile]) -> Scenario:
+    """Return the scenario in which these entries replace its `series` of the same quantities and elements."""
+    replaced = {(entry.element, entry.id, entry.area) for entry in entries}
+    kept = [entry for entry in scenario.series if (entry.element, entry.id, entry.area) not in replaced]
+    return scenario.model_copy(update={"series": (*entries, *kept)})
 
 
 def _with_lacking_series(case: Case, bare: Case, lacking: set[tuple[str, str | None, str | None]]) -> Case:

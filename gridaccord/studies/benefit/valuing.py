@@ -45,6 +45,9 @@ def value_changes(
         if costs or take_out:
             problem = "candidates have their own yearly costs, and nothing to take out"
             raise ConfigurationError(f"{'investment' if costs else 'take_out'}: {problem}; leave it out")
+        if scenario.periods:
+            remedy = "choose the sizes without it, and then value the scenario that the search writes for a period"
+            raise ConfigurationError(f"periods: `benefit` compares two grids in one period; {remedy}")
         sizing = choose_sizes(scenario, case, output, tasks, weather)
         scenario = scenario.model_copy(update={"sizes": sizing.sizes})
         case = scenario.read_case()

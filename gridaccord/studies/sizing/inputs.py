@@ -9,41 +9,70 @@ from typing import Any, NamedTuple
 
 from coordinator.settings.security import PENALTY_KEYS
 from gridaccord.scenario.market_checks import penalties_per_mwh
-from gridaccord.scenario.scenario import SEARCH_KEYS, Scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.parts.inputs import SentScenario, market_identity, sent_case
 from gridaccord.studies.refilling import with_first_energy_kept
+from gridaccord.studies.sizing.decisions import Decisions
+from gridaccord.studies.sizing.periods import Period, periods_of
+from gridaccord.studies.sizing.rules import NamedSizes, add_rules
 from gridaccord.studies.sizing.year import YearInput
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, GridAccordError
 from gridaccord_base.grouping import grouped
 from topology.expansion import Candidate, Expansion, SizeLimit
 from topology.grid import Case
 
+_KEEP_ROUNDS = ("alternatives", "sizing_gap", "sizing_time_s")
+"""A search can resume with other values of these keys."""
 _LATER = "leave it out for the search, and study the chosen `sizes` with it"
 _NOT_LINEAR = ("day_ahead", "commitment", "strategies", "losses", "voltage", "bid_in_parent")
 """With these keys, the cost of a year is not that of one linear program."""
 
 
-class Inputs(NamedTuple):
-    """`weights` has the probability of each of the `years`. `in_weather` has their scenarios.
+class PeriodInputs(NamedTuple):
+    """A period with the `candidates` that users name. In its `expansion`, each circuit is a candidate of its own.
 
-    In the `expansion`, each whole circuit of the `candidates` is a candidate of its own.
+    `years` has the numbers of its weather years.
+    """
+
+    period: Period
+    candidates: Sequence[Candidate]
+    expansion: Expansion
+    years: range
+
+
+class Inputs(NamedTuple):
+    """The weather `years` of all periods, and their scenarios `in_weather`.
+
+    The weight of a year is its probability times the weight of its period.
     """
 
     scenario: Scenario
-    candidates: Sequence[Candidate]
-    expansion: Expansion
+    periods: Sequence[PeriodInputs]
     years: Sequence[YearInput]
     weights: Sequence[float]
     in_weather: Sequence[Scenario]
 
     def identity(self) -> dict[str, Any]:
-        """Return all that the cuts depend on. For a large case in memory, this takes seconds."""
-        settings = {key: value for key, value in market_identity(self.scenario).items() if key not in SEARCH_KEYS}
+        """Return all that the rounds depend on. For a large case in memory, this takes seconds."""
+        settings = {key: value for key, value in market_identity(self.scenario).items() if key not in _KEEP_ROUNDS}
+        if self.scenario.periods:
+            # The files of a period count with its weather years.
+            entries = (entry.model_dump(mode="json", exclude={"series", "weather"}) for entry in self.scenario.periods)
+            settings["periods"] = [*entries]
         series = (scenario.identity.get("series") for scenario in self.in_weather)
         weather = {year.name: files for year, files in zip(self.years, series, strict=True)}
-        return settings | {"weather": weather, "weights": self.weights, "bounds": repr(self.expansion[:2])}
+        bounds = repr([period.expansion[:2] for period in self.periods])
+        return settings | {"weather": weather, "weights": self.weights, "bounds": bounds}
+
+    def named_sizes(self) -> NamedSizes:
+        """Return the candidates with their decisions and rules. Raises ConfigurationError."""
+        years = [entry.year for entry in self.scenario.periods]
+        decisions = Decisions([period.expansion for period in self.periods], years)
+        named = NamedSizes(decisions, [period.candidates for period in self.periods])
+        add_rules(named, self.scenario.rules, [period.period.year for period in self.periods])
+        return named
 
 
 def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> Inputs:
@@ -51,23 +80,44 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> 
     if not (scenario.lacks_sizes and case.expansion):
         remedy = "leave out `sizes`" if scenario.sizes is not None else "add `candidates`, or `extendable: true`"
         raise ConfigurationError(f"{scenario.name} has no sizes to choose; {remedy}")
-    _check(scenario, case, case.expansion)
+    periods: list[PeriodInputs] = []
+    years: list[YearInput] = []
+    weights: list[float] = []
+    in_weather: list[Scenario] = []
+    for number, period in enumerate(periods_of(scenario, weather)):
+        variants = _variants(period, case)
+        stated = weather_weights(period.weather)
+        for name, varied, content in variants:
+            years.append(_year_input(f"{period.year or ''} {name}".strip(), number, varied, content))
+            weights.append(period.weight * stated.get(name, 1 / len(variants)))
+            in_weather.append(varied)
+        numbers = range(len(years) - len(variants), len(years))
+        given = variants[0][2].expansion or Expansion()
+        limits = (*given.limits, *_orders(in_weather[numbers.start :], given.candidates, scenario))
+        periods.append(PeriodInputs(period, given.candidates, Expansion((*years[-1].candidates,), limits), numbers))
+    return Inputs(scenario, periods, years, weights, in_weather)
+
+
+def _variants(period: Period, case: Case) -> list[tuple[str, Scenario, Case]]:
+    """Return the name, the scenario and the case of each weather year. `case` is that of the whole scenario."""
+    try:
+        if period.weather is not None:
+            return [*in_each_weather(period.scenario, period.weather)]
+        return [("", period.scenario, case if period.year is None else period.scenario.read_case())]
+    except GridAccordError as error:
+        if period.year is not None:
+            error.args = (f"period {period.year}: {error}",)
+        raise
+
+
+def _year_input(name: str, period: int, scenario: Scenario, case: Case) -> YearInput:
+    expansion = case.expansion or Expansion()
+    _check(scenario, case, expansion)
     of_search: dict[str, object] = {"candidates": (), "extendable": False}
     of_search |= zip(PENALTY_KEYS, penalties_per_mwh(scenario), strict=True)
-    variants = [("", scenario, case)] if weather is None else [*in_each_weather(scenario, weather)]
-    years = []
-    for name, varied, content in variants:
-        assert content.expansion, "each year has the candidates of the scenario"
-        sent = SentScenario(varied.model_copy(update=of_search))
-        candidates = [*_single_circuits(content.expansion.candidates)]
-        searched = sent_case(varied, as_in_search(varied, content))
-        years.append(YearInput(name, sent, searched, candidates, content.expansion.ramps))
-    stated = weather_weights(weather)
-    weights = [stated.get(year.name, 1 / len(years)) for year in years]
-    in_weather = [varied for _, varied, _ in variants]
-    limits = (*case.expansion.limits, *_orders(in_weather, case.expansion.candidates))
-    expansion = Expansion((*_single_circuits(case.expansion.candidates),), limits)
-    return Inputs(scenario, case.expansion.candidates, expansion, years, weights, in_weather)
+    sent = SentScenario(scenario.model_copy(update=of_search))
+    searched = sent_case(scenario, as_in_search(scenario, case))
+    return YearInput(name, period, sent, searched, [*_single_circuits(expansion.candidates)], expansion.ramps)
 
 
 def as_in_search(scenario: Scenario, case: Case) -> Case:
@@ -83,17 +133,27 @@ def _single_circuits(candidates: Sequence[Candidate]) -> Iterator[Candidate]:
             continue
         module = candidate.module
         needed = ceil(round((candidate.least - candidate.existing) / module, 6))
-        single = candidate._replace(size=module, existing=0.0, most=module, module_base=0.0)
+        single = candidate._replace(size=module, existing=0.0, most=module, module_base=0.0, cost_steps=())
         for number, branch in enumerate(candidate.circuits):
             is_needed = number < needed
-            yield single._replace(id=branch, circuits=(branch,), least=module * is_needed, is_optional=not is_needed)
+            below_mw = candidate.existing + number * module
+            yield single._replace(
+                id=branch,
+                circuits=(branch,),
+                least=module * is_needed,
+                is_optional=not is_needed,
+                cost=candidate.mean_cost(below_mw, below_mw + module),
+            )
 
 
-def _orders(in_weather: Sequence[Scenario], candidates: Sequence[Candidate]) -> Iterator[SizeLimit]:
+def _orders(in_weather: Sequence[Scenario], candidates: Sequence[Candidate], plan: Scenario) -> Iterator[SizeLimit]:
     """Yield limits that build equal circuits in their order. The search would otherwise try each of their orders."""
     scenario = in_weather[0]
     named = {*scenario.security, *scenario.monitored, *(entry.id for varied in in_weather for entry in varied.series)}
     single = {one.id for one in candidates if one.is_optional and one.is_one_circuit and not one.circuits} - named
+    if plan.periods or plan.rules or plan.alternatives:
+        # These keys can tell equal candidates apart.
+        single = set()
     alike = grouped(
         (repr(entry.model_dump(exclude={"id"})), entry.id) for entry in scenario.candidates if entry.id in single
     )

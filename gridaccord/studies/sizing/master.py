@@ -1,4 +1,4 @@
-"""The master program of the Benders decomposition. It has a variable for each size, switch and year:
+"""The master program of the Benders decomposition. It has a variable for each decision and each year:
 
     minimize  cost @ (sizes - existing sizes) + sum of weight * operating cost of the year
     cuts      operating cost of a year >= cost in a round + slopes @ (sizes - sizes in that round)
@@ -10,7 +10,6 @@ Its optimum is a lower bound of the total cost. To choose circuits, it also gets
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from copy import copy
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -19,108 +18,29 @@ from scipy.optimize import nnls
 
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.linear_program import LinearProgram, ProgramArrays
+from gridaccord.studies.sizing.decisions import View
 from gridaccord.studies.sizing.outline import Block
-from gridaccord.studies.sizing.year import Cut, has_own_switch
+from gridaccord.studies.sizing.variables import ROUNDING, Round, Variables
+from gridaccord.studies.sizing.year import Cut
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import BoolArray, FloatArray
-from topology.expansion import Expansion
 
 _MONEY_UNITS = 1000
 """The solver counts money so that the total cost is about this large."""
-_ROUNDING = 1e-9
 _NODES = 1_000_000
-_OF_FREE_SIZE = 1e-3
-"""A size without a cost is as easy to move as one with this share of the usual cost."""
 _OF_YEARS = 0.03
 """The weight of the years' costs in a distance. It is small, but `_shortest` needs one for each variable."""
 
 
-class Round(NamedTuple):
-    """The values of a `Trial`, and the cut of each year that has taken part in it, by its number."""
-
-    variables: FloatArray
-    shed_price: float
-    cuts: Mapping[int, Cut]
-
-
 class Optimum(NamedTuple):
-    """No sizes cost less than the `bound`. The `incomes` of each MW follow from the duals of the cuts.
+    """No sizes cost less than the `bound`.
 
     `support` has the year and the dual of each cut that has one. The duals of a year add up to its weight.
     """
 
     variables: FloatArray
     bound: float
-    incomes: FloatArray
     support: Sequence[tuple[int, float, Cut]]
-
-
-class Variables:
-    """The sizes of the candidates, and then the lines' own switches. Raises ConfigurationError."""
-
-    def __init__(self, expansion: Expansion, costs: Sequence[float]) -> None:
-        """`costs` are those of each MW or MWh in the studied period."""
-        candidates = expansion.candidates
-        optional = [number for number, candidate in enumerate(candidates) if has_own_switch(candidate)]
-        self.has_circuits = any(candidate.is_optional for candidate in candidates)
-        zeros = np.zeros(len(optional))
-        self.cost = np.append(costs, zeros)
-        self.existing = np.append([candidate.existing for candidate in candidates], zeros)
-        self.module = np.append([candidate.module for candidate in candidates], zeros + 1)
-        self.is_whole = self.module > 0
-        self.base = np.append([candidate.module_base for candidate in candidates], zeros)
-        low = np.append([candidate.least for candidate in candidates], zeros)
-        high = np.append([candidate.most for candidate in candidates], zeros + 1)
-        self.low = np.where(self.is_whole, self._size(np.ceil(self._modules(low) - _ROUNDING)), low)
-        self.high = np.where(self.is_whole, self._size(np.floor(self._modules(high) + _ROUNDING)), high)
-        for number in np.flatnonzero(self.low > self.high).tolist():
-            problem = f"no size{' of whole modules' * bool(self.module[number])} lies between its limits"
-            raise ConfigurationError(f"candidate {candidates[number].id}: {problem}; widen them")
-        usual_cost = np.median(np.abs(self.cost[self.cost != 0])) if self.cost.any() else 1.0
-        self.money = np.where(self.cost == 0, _OF_FREE_SIZE * usual_cost, np.abs(self.cost))
-        """Distances count in money. A switch counts as much as its line at the largest size."""
-        self.money[len(candidates) :] = self.money[optional] * np.maximum(self.high[optional], 1)
-        rows: list[FloatArray] = []
-        for limit in expansion.limits:
-            weights = np.append([limit.weights.get(candidate.id, 0.0) for candidate in candidates], zeros)
-            rows += (np.append(weights, limit.highest), -np.append(weights, limit.lowest))
-        for switch, number in enumerate(optional, len(candidates)):
-            rows.append(np.zeros(len(low) + 1))
-            rows[-1][[number, switch]] = 1, -self.high[number]
-        table = np.array([row for row in rows if np.isfinite(row[-1]) and row[:-1].any()]).reshape(-1, len(low) + 1)
-        self.limits = table[:, :-1]
-        self.sides = table[:, -1]
-        """limits @ variables <= sides"""
-        self.limit_names = [limit.name for limit in expansion.limits if limit.name]
-
-    def holding(self, chosen: FloatArray) -> Variables:
-        """Return the variables of a search in which only the sizes without modules can leave these values."""
-        held = copy(self)
-        held.low, held.high = (np.where(self.is_whole, chosen, end) for end in (self.low, self.high))
-        held.is_whole = np.zeros_like(self.is_whole)
-        held.has_circuits = False
-        return held
-
-    def _modules(self, variables: FloatArray) -> FloatArray:
-        return np.asarray((variables - self.base) / np.where(self.is_whole, self.module, 1))
-
-    def _size(self, modules: FloatArray) -> FloatArray:
-        return np.asarray(self.base + self.module * modules)
-
-    def rounded(self, variables: FloatArray) -> FloatArray:
-        """Return the nearest whole modules."""
-        return np.where(self.is_whole, self._size(self._modules(variables).round()), variables)
-
-    def trimmed(self, tried: Round) -> FloatArray:
-        """Return the variables without the new capacity that is free and unused. The search leaves it to chance."""
-        used = np.max([self.low, self.existing, *(cut.used for cut in tried.cuts.values())], axis=0)
-        trimmed = np.where((self.cost == 0) & ~self.is_whole, np.minimum(used, tried.variables), tried.variables)
-        return trimmed if self.allows(trimmed, whole=True) else tried.variables
-
-    def allows(self, variables: FloatArray, *, whole: bool) -> bool:
-        leeway = 1e-7 * (np.abs(self.limits) @ np.abs(variables) + 1)
-        has_modules = not whole or np.array_equal(self.rounded(variables), variables)
-        return has_modules and bool((self.limits @ variables <= self.sides + leeway).all())
 
 
 class Master:
@@ -132,6 +52,7 @@ class Master:
         self._weights = np.array([*weights.values()])
         self._places: list[int] = []
         self._cuts: list[Cut] = []
+        self._cut_slopes: list[FloatArray] = []
         self._offsets: list[float] = []
         for tried in rounds:
             self.add(tried)
@@ -141,7 +62,8 @@ class Master:
             if cut := tried.cuts.get(year):
                 self._places.append(place)
                 self._cuts.append(cut)
-                self._offsets.append(cut.trial_cost - float(cut.slopes @ tried.variables))
+                self._cut_slopes.append(slopes := cut.slopes @ self.variables.views[year].matrix)
+                self._offsets.append(cut.trial_cost - float(slopes @ tried.variables))
 
     def total_cost(self, tried: Round) -> float:
         investment = self.variables.cost @ (tried.variables - self.variables.existing)
@@ -195,7 +117,6 @@ class Master:
         except InfeasibleError:
             raise self._conflict() from None
         shares = (-solution.duals / norms * money)[: len(self._places)]
-        incomes = -shares @ self._slopes
         years = [*self.weights]
         support = [(years[self._places[row]], shares[row], self._cuts[row]) for row in np.flatnonzero(shares > 0)]
         bound = solution.objective
@@ -205,10 +126,10 @@ class Master:
             solution, bound = searched
         chosen = self._within_bounds(origin + step * solution.columns[: len(step)])
         chosen = variables.rounded(chosen) if whole else chosen
-        return Optimum(chosen, float(at_origin + bound * money), incomes, support)
+        return Optimum(chosen, float(at_origin + bound * money), support)
 
-    def choice(self, blocks: Sequence[Block], gap: float, seconds: float) -> tuple[FloatArray, float] | None:
-        """Return the best whole variables by the cuts and by a block for each year, and a lower bound of the cost.
+    def choice(self, blocks: Mapping[int, Block], gap: float, seconds: float) -> tuple[FloatArray, float] | None:
+        """Return the best whole variables by the cuts and by the blocks of years, and a lower bound of the cost.
 
         Return None if the time is over before any are found, or if no choice of circuits keeps the blocks' limits.
         """
@@ -218,13 +139,13 @@ class Master:
         base = variables.base * variables.is_whole
         money = float(np.median((variables.money * step)[variables.is_whole]))
         # The columns are the variables, the cost of each year, the blocks, and a 1 that bears the constant cost.
-        own = [block.arrays for block in blocks]
-        each_year = np.eye(len(own))
+        own = [_with_view(block.arrays, variables.views[year]) for year, block in blocks.items()]
+        each_year = np.eye(len(self._weights))
         paid = sp.block_diag([sp.csr_matrix(arrays.cost[None, count:] / money) for arrays in own])
         tables: list[list[Any]] = [
             [variables.limits, None, None],
             [self._slopes / money, -each_year[self._places], None],
-            [None, -each_year, paid],
+            [None, -each_year[[*map([*self.weights].index, blocks)]], paid],
             [
                 sp.vstack([arrays.matrix[:, :count] for arrays in own]),
                 None,
@@ -234,11 +155,11 @@ class Master:
         matrix = sp.csc_matrix(
             sp.bmat([[part if part is None else sp.coo_matrix(part) for part in row] for row in tables])
         )
-        of_years = -np.array([*self._offsets, *(block.fixed_cost for block in blocks)]) / money
+        of_years = -np.array([*self._offsets, *(block.fixed_cost for block in blocks.values())]) / money
         row_high = np.concatenate([variables.sides, of_years, *(arrays.row_upper for arrays in own)])
         row_low = np.concatenate([np.full(len(variables.sides) + len(of_years), -np.inf), *(a.row_lower for a in own)])
         at_base = matrix[:, :count] @ base
-        free = np.full(len(own), np.inf)
+        free = np.full(len(self._weights), np.inf)
         constant = variables.cost @ (base - variables.existing) / money
         program = LinearProgram(
             np.concatenate([variables.cost * step / money, self._weights, np.zeros(paid.shape[1]), [constant]]),
@@ -258,7 +179,7 @@ class Master:
 
     @property
     def _slopes(self) -> FloatArray:
-        return np.array([cut.slopes for cut in self._cuts])
+        return np.array(self._cut_slopes)
 
     def nearest(self, origin: FloatArray, level: float, is_free: BoolArray) -> FloatArray | None:
         """Return the nearest variables whose cost by all cuts is at most `level`, or None if none are found."""
@@ -270,7 +191,7 @@ class Master:
         room = (variables.high - origin)[is_free], (origin - variables.low)[is_free]
         sides = np.concatenate([sides, [level - at_origin], *room])
         step = np.append(is_free / variables.money, 1 / (_OF_YEARS * self._weights))
-        move = _shortest(matrix * step, sides, max(abs(level - at_origin), _ROUNDING * abs(level), _ROUNDING))
+        move = _shortest(matrix * step, sides, max(abs(level - at_origin), ROUNDING * abs(level), ROUNDING))
         return None if move is None else self._within_bounds(origin + (move * step)[: len(origin)])
 
     def _rows(self, origin: FloatArray) -> tuple[FloatArray, FloatArray, float]:
@@ -289,7 +210,7 @@ class Master:
     def _within_bounds(self, chosen: FloatArray) -> FloatArray:
         """Move a value onto its bound if only rounding keeps it away."""
         variables = self.variables
-        noise = _ROUNDING * (variables.money @ np.abs(chosen)) / variables.money
+        noise = ROUNDING * (variables.money @ np.abs(chosen)) / variables.money
         chosen = np.where(chosen > variables.high - noise, variables.high, chosen)
         return np.where(chosen < variables.low + noise, variables.low, chosen)
 
@@ -297,6 +218,16 @@ class Master:
         if names := ", ".join(self.variables.limit_names):
             return ConfigurationError(f"no sizes keep the limits on expansion ({names}); widen one, or the bounds")
         return SolverError("the master program found no sizes; give the candidates narrower bounds")
+
+
+def _with_view(arrays: ProgramArrays, view: View) -> ProgramArrays:
+    """Return a block whose first columns are the variables, instead of the sizes and switches of its period."""
+    cost, matrix, row_low, row_high, low, high = arrays
+    own, count = view.matrix.shape
+    fixed = matrix[:, :own] @ view.offset
+    viewed = sp.csc_matrix(sp.hstack([matrix[:, :own] @ sp.csc_matrix(view.matrix), matrix[:, own:]]))
+    cost, low, high = (np.append(np.zeros(count), values[own:]) for values in (cost, low, high))
+    return ProgramArrays(cost, viewed, row_low - fixed, row_high - fixed, low, high)
 
 
 def _shortest(matrix: FloatArray, sides: FloatArray, length: float) -> FloatArray | None:

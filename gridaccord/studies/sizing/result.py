@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from math import isclose
 from pathlib import Path
 from typing import Any
@@ -15,23 +14,32 @@ import pandas as pd
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
+from gridaccord.studies.sizing.alternatives import Alternative
 from gridaccord.studies.sizing.inputs import Inputs
-from gridaccord.studies.sizing.master import Optimum, Variables
-from gridaccord.studies.sizing.search import Bounds, Outcome
+from gridaccord.studies.sizing.pathway import (
+    DIGITS,
+    LEAP_DAY_SHARE,
+    Stage,
+    candidates_in,
+    cost_share,
+    period_hours,
+    supporting_prices,
+)
+from gridaccord.studies.sizing.rules import NamedSizes
+from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import YearFacts
 from gridaccord_base.diagnostics import Diagnostic, records
-from topology.arrays import FloatArray
 from topology.budgets import without_budgets
 
-_DIGITS = 6
-"""A market counts whole watts."""
 _LEAST_MWH = 0.005
-_LEAP_DAY_SHARE = 0.006
 
 
 @dataclass(frozen=True, eq=False)
 class Sizing:
-    """The sizes with the least expected cost. Money is for the studied period, as the years' weighted mean."""
+    """The sizes with the least expected cost. Money is for the studied hours, as the years' weighted mean.
+
+    In a plan with periods, money is the present value of all their years, and sizes are those of the last period.
+    """
 
     name: str
     currency: str
@@ -65,6 +73,17 @@ class Sizing:
     circuits: tuple[str, ...] = field(repr=False, default=())
     """The candidates that are whole circuits. The `prices` are those with the chosen ones, and need not cover their
     cost. Their income is the price difference on their flow."""
+    periods: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """By the first year of each period: its `years`, its `weight` in the present value, and its yearly
+    `operating_cost`, `investment_cost` and `shed_mwh`. Without periods, this and the next two are empty."""
+    pathway: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """By period and id: the columns of `candidates` with yearly money, and the size that is `built` in that period.
+    Closed capacity counts as negative."""
+    scenarios: dict[int, Scenario] = field(repr=False, default_factory=dict)
+    """The scenario of each period, with its `sizes`."""
+    alternatives: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """By the name `of` some candidates and the `extreme` (least or most): the `size` of a nearly optimal plan, its
+    `total_cost`, and all its `sizes`. No plan within the stated share of the least cost goes beyond the `bound`."""
 
     def summary(self) -> dict[str, Any]:
         """Return what `gridaccord study --json` prints."""
@@ -85,35 +104,31 @@ class Sizing:
             "candidates": self.candidates.reset_index().to_dict("records"),
             "years": self.years.to_dict("index"),
             "rounds": self.rounds.astype(object).where(self.rounds.notna(), None).reset_index().to_dict("records"),
+            **{name: _records(getattr(self, name)) for name in ("periods", "pathway", "alternatives")},
             "diagnostics": records(self.diagnostics),
         }
 
 
+def _records(table: pd.DataFrame) -> list[dict[Hashable, Any]]:
+    return [] if table.empty else table.reset_index().to_dict("records")
+
+
 def sizing_of(
-    inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, outcome: Outcome, course: Sequence[Bounds]
+    inputs: Inputs,
+    facts: Sequence[YearFacts],
+    named: NamedSizes,
+    stages: Sequence[Stage],
+    course: Sequence[Bounds],
+    alternatives: Sequence[Alternative] = (),
 ) -> Sizing:
     scenario = inputs.scenario
-    candidates = inputs.candidates
-    table = pd.DataFrame(
-        [(candidate.id, candidate.kind, candidate.unit, candidate.existing) for candidate in candidates],
-        columns=["id", "kind", "unit", "existing"],
-    ).set_index("id")
-    prices = _supporting_prices(facts, inputs.weights, outcome.optimum)
-    incomes = _incomes(inputs, facts, outcome, prices)
-    values = variables.trimmed(outcome.best)
-    places_of = iter(range(len(values)))
-    places = [[next(places_of) for _ in candidate.circuits or [candidate]] for candidate in candidates]
-    chosen = np.array(
-        [values[own].sum() + one.existing * bool(one.circuits) for one, own in zip(candidates, places, strict=True)]
-    )
-    firsts = [own[0] for own in places]
-    table["size"] = chosen.round(_DIGITS) + 0.0
-    table["cost_per_unit"] = variables.cost[firsts]
-    table["income_per_unit"] = incomes[firsts] + 0.0
-    added = chosen - table["existing"]
-    table["cost"] = table["cost_per_unit"] * added
-    table["income"] = table["income_per_unit"] * added + 0.0
-    cuts = [outcome.best.cuts[number] for number in range(len(inputs.years))]
+    prices = supporting_prices(inputs, facts, stages)
+    tables = [
+        candidates_in(inputs, facts, named, stage, period, prices) for stage in stages for period in stage.periods
+    ]
+    table = _of_all_periods(inputs, tables)
+    of_year = {year: cut for stage in stages for year, cut in stage.outcome.best.cuts.items()}
+    cuts = [of_year[number] for number in range(len(inputs.years))]
     years = pd.DataFrame(
         {
             "weight": inputs.weights,
@@ -122,41 +137,38 @@ def sizing_of(
         },
         pd.Index([year.name for year in inputs.years], name="weather_year"),
     )
-    last = outcome.bounds
-    assert last.cost is not None and last.gap is not None, "a search ends with allowed sizes"  # noqa: PT018
-    hours = float(np.dot(inputs.weights, [year.hours for year in facts]))
+    cost = sum(stage.outcome.bounds.cost or 0.0 for stage in stages)
+    gap = max(stage.outcome.bounds.gap or 0.0 for stage in stages)
     penalty = float(np.dot(inputs.weights, [cut.penalty for cut in cuts]))
     of_markets = {
         f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
         for year, of_year in zip(inputs.years, facts, strict=True)
     }
-    # A later study needs one weather. Without it, a new wind farm would always have its full power.
-    likeliest = int(np.argmax(inputs.weights))
-    in_weather = inputs.in_weather[likeliest].with_series_at(Path.resolve)
-    diagnostics = (
-        *_of_search(inputs, table, last.gap, penalty, abs(last.cost)),
-        *_of_model(inputs, facts, years, hours),
-        *_of_weather(scenario, in_weather, inputs.years[likeliest].name, len(inputs.years)),
-        *merged(of_markets),
-        *scenario.devices.notes_on_defaults,
-    )
-    sizes = {str(name): float(size) for name, size in table["size"].items()}
-    return Sizing(
+    diagnostics = [*_of_search(inputs, tables[-1], gap, penalty, abs(cost)), *_of_model(inputs, facts, years)]
+    scenarios = []
+    for own, sized in zip(inputs.periods, tables, strict=True):
+        # A later study needs one weather. Without it, a new wind farm would always have its full power.
+        likeliest = max(own.years, key=inputs.weights.__getitem__)
+        in_weather = inputs.in_weather[likeliest].with_series_at(Path.resolve)
+        diagnostics += _of_weather(own.period.scenario, in_weather, inputs.years[likeliest].name, len(own.years))
+        scenarios.append(in_weather.model_copy(update={"sizes": _sizes(sized)}))
+    diagnostics += (*merged(of_markets), *scenario.devices.notes_on_defaults)
+    sizing = Sizing(
         name=scenario.name,
         currency=scenario.market.asset,
-        hours=hours,
-        sizes=sizes,
-        total_cost=last.cost,
-        gap=last.gap,
-        lower_bound=last.lower_bound,
+        hours=period_hours(inputs, facts, 0),
+        sizes=_sizes(tables[-1]),
+        total_cost=cost,
+        gap=gap,
+        lower_bound=sum(stage.outcome.bounds.lower_bound for stage in stages),
         operating_cost=float((years["weight"] * years["operating_cost"]).sum()),
         investment_cost=float(table["cost"].sum()),
         candidates=table,
         years=years,
         rounds=pd.DataFrame(course).set_index("round").astype({"cost": float, "gap": float}),
-        scenario=in_weather.model_copy(update={"sizes": sizes}),
+        scenario=scenarios[-1],
         diagnostics=tuple(dict.fromkeys(diagnostics)),
-        circuits=tuple(one.id for one in candidates if one.circuits or one.is_one_circuit),
+        circuits=tuple(one.id for one in named.all.values() if one.circuits or one.is_one_circuit),
         prices=pd.concat(
             {
                 year.name: pd.DataFrame(own, pd.to_datetime(of_year.starts_s, unit="s", utc=True), of_year.buses)
@@ -164,36 +176,61 @@ def sizing_of(
             },
             names=["weather_year", "time"],
         ),
+        alternatives=_alternatives(named, alternatives),
+    )
+    first_years = [own.period.year for own in inputs.periods if own.period.year is not None]
+    if not first_years:
+        return sizing
+    return replace(
+        sizing,
+        periods=_periods(inputs, years, tables),
+        pathway=pd.concat(dict(zip(first_years, tables, strict=True)), names=["period", "id"]),
+        scenarios=dict(zip(first_years, scenarios, strict=True)),
     )
 
 
-def _supporting_prices(facts: Sequence[YearFacts], weights: Sequence[float], optimum: Optimum) -> list[FloatArray]:
-    """Return each year's mean of the prices in its cuts, weighted by their duals.
-
-    The same mean of the years' duals is a dual optimum of the one program for sizes and dispatch, up to the gap.
-    """
-    prices = [np.zeros((year.intervals, len(year.buses))) for year in facts]
-    for year, dual, cut in optimum.support:
-        prices[year] += dual / weights[year] * cut.table(facts[year].intervals)[:, : len(facts[year].buses)]
-    return [own.round(_DIGITS) + 0.0 for own in prices]
+def _sizes(table: pd.DataFrame) -> dict[str, float]:
+    return {str(name): float(size) for name, size in table.get("size", {}).items()}
 
 
-def _incomes(inputs: Inputs, facts: Sequence[YearFacts], outcome: Outcome, prices: Sequence[FloatArray]) -> FloatArray:
-    """Return the income of each MW. A whole circuit has no marginal MW, so it earns the price difference on its flow.
+def _of_all_periods(inputs: Inputs, tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
+    """Return the candidates with their first existing size, their last size, and the present value of their money."""
+    money = ["cost", "income"]
+    weighted = (
+        table.assign(**table[money] * own.period.weight)
+        for own, table in zip(inputs.periods, tables, strict=True)
+        if not table.empty
+    )
+    by_id = pd.concat(weighted).drop(columns="built").groupby("id", sort=False)
+    table = by_id.last().assign(existing=by_id["existing"].first(), **by_id[money].sum())
+    return table.assign(size=table["size"] * table.index.isin(tables[-1].index))
 
-    If it is not built, this is the most that it could earn at these prices.
-    """
-    incomes = outcome.optimum.incomes.copy()
-    incomes[[variable for variable, _, _ in facts[0].circuit_ends]] = 0
-    for number, (year, weight, own) in enumerate(zip(facts, inputs.weights, prices, strict=True)):
-        flows_mw = outcome.best.cuts[number].table(year.intervals)[:, len(year.buses) :]
-        branches = Counter(variable for variable, _, _ in year.circuit_ends)
-        for (variable, start, end), flow_mw in zip(year.circuit_ends, flows_mw.T, strict=True):
-            spread = own[:, end] - own[:, start]
-            size_mw = outcome.best.variables[variable]
-            per_mw = spread * flow_mw / size_mw if size_mw else np.abs(spread) / branches[variable]
-            incomes[variable] += weight * year.cost_hours @ per_mw
-    return incomes
+
+def _periods(inputs: Inputs, years: pd.DataFrame, tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
+    rows = {}
+    for own, table in zip(inputs.periods, tables, strict=True):
+        of_period = years.iloc[[*own.years]]
+        operating_cost, shed_mwh = np.average(of_period[["operating_cost", "shed_mwh"]], 0, of_period["weight"])
+        rows[own.period.year] = {
+            "years": own.period.years,
+            "weight": own.period.weight,
+            "operating_cost": operating_cost,
+            "investment_cost": float(np.sum(table.get("cost", 0.0))),
+            "shed_mwh": shed_mwh,
+        }
+    return pd.DataFrame.from_dict(rows, orient="index").rename_axis("period")
+
+
+def _alternatives(named: NamedSizes, alternatives: Sequence[Alternative]) -> pd.DataFrame:
+    if not alternatives:
+        return pd.DataFrame()
+    last = len(named.in_period) - 1
+    sizes = [
+        {name: round(named.size(name, last).at(one.variables), DIGITS) + 0.0 for name in named.in_period[last]}
+        for one in alternatives
+    ]
+    table = pd.DataFrame(alternatives).drop(columns="variables").assign(sizes=sizes).set_index(["of", "extreme"])
+    return table.assign(**table[["size", "bound"]].round(DIGITS) + 0.0)
 
 
 def _of_weather(scenario: Scenario, in_weather: Scenario, year: str, count: int) -> Iterator[Diagnostic]:
@@ -210,37 +247,36 @@ def _of_search(inputs: Inputs, table: pd.DataFrame, gap: float, penalty: float, 
     if penalty > wanted * cost:
         problem = f"the cost has a penalty of {penalty:,.0f}, because even the best sizes break a limit"
         yield codes.SIZES_BREAK_LIMIT(problem, remedy=codes.SIZES_BREAK_LIMIT.remedy)
-    would_grow = table["income_per_unit"] > table["cost_per_unit"]
     capped = [
         candidate.id
-        for candidate, size, pays in zip(inputs.candidates, table["size"], would_grow, strict=True)
-        if candidate.is_unbounded and pays and size > (1 - wanted) * candidate.most - candidate.module
+        for candidate, row in zip(inputs.periods[-1].candidates, table.to_dict("records"), strict=True)
+        if candidate.is_unbounded
+        and row["income_per_unit"] > row["cost_per_unit"]
+        and row["size"] > (1 - wanted) * candidate.most - candidate.module
     ]
     if capped:
         problem = "[candidate has|candidates have] the size that only stands for no limit"
         yield codes.SIZE_WITHOUT_LIMIT.counted(problem, capped, codes.SIZE_WITHOUT_LIMIT.remedy)
 
 
-def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame, hours: float) -> Iterator[Diagnostic]:
-    if lines := facts[0].meshed_lines:
+def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame) -> Iterator[Diagnostic]:
+    if lines := [*dict.fromkeys(line for year in facts for line in year.meshed_lines)]:
         problem = "[line keeps its|lines keep their] reactance at any size, although more circuits would lower it"
         yield codes.FIXED_REACTANCE.counted(problem, lines, codes.FIXED_REACTANCE.remedy)
-    if (shed_mwh := float((years["weight"] * years["shed_mwh"]).sum())) >= _LEAST_MWH:
+    # Energy is not discounted, so each period counts with the number of its years.
+    repeats = [own.period.years / own.period.weight for own in inputs.periods for _ in own.years]
+    if (shed_mwh := float((years["weight"] * repeats * years["shed_mwh"]).sum())) >= _LEAST_MWH:
         problem = (
             f"the sizes leave {shed_mwh:,.2f} MWh of demand unserved, at {facts[0].lost_load_per_mwh:,.0f} per MWh"
         )
         yield codes.SIZES_SHED_DEMAND(problem, remedy=codes.SIZES_SHED_DEMAND.remedy)
     lengths_h = [year.hours for year in facts]
-    if not isclose(min(lengths_h), max(lengths_h), rel_tol=_LEAP_DAY_SHARE):
+    if not isclose(min(lengths_h), max(lengths_h), rel_tol=LEAP_DAY_SHARE):
         problem = (
             f"the weather years last from {min(lengths_h):,g} to {max(lengths_h):,g} h, but count by their weights"
         )
         yield codes.UNEQUAL_WEATHER_YEARS(problem, remedy=codes.UNEQUAL_WEATHER_YEARS.remedy)
-    shares = {cost_share(candidate.cost_hours, hours) for candidate in inputs.expansion.candidates}
-    for share in sorted(shares - {1.0}):
-        yield codes.SCALED_PERIOD(f"the {hours:,g} studied hours bear {share:.4g} of the candidates' stated costs")
-
-
-def cost_share(cost_hours: float, hours: float) -> float:
-    """Return the share of a cost that the studied hours bear. 52 weeks and a leap year bear the cost of a year."""
-    return 1.0 if isclose(hours, cost_hours, rel_tol=_LEAP_DAY_SHARE) else hours / cost_hours
+    for number, own in enumerate(inputs.periods):
+        hours = period_hours(inputs, facts, number)
+        for share in sorted({cost_share(candidate.cost_hours, hours) for candidate in own.candidates} - {1.0}):
+            yield codes.SCALED_PERIOD(f"the {hours:,g} studied hours bear {share:.4g} of the candidates' stated costs")

@@ -13,7 +13,7 @@ All that the search knows is in its rounds, so it can continue from stored ones.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from math import ceil, inf
 from typing import NamedTuple, Protocol
@@ -21,9 +21,11 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from coordinator.market.errors import SolverError
-from gridaccord.studies.sizing.master import Master, Optimum, Round, Variables
+from gridaccord.studies.sizing.master import Master, Optimum
 from gridaccord.studies.sizing.outline import Block
+from gridaccord.studies.sizing.variables import Round, Variables
 from gridaccord.studies.sizing.year import Trial, YearFacts
+from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
 
 _ROUGH_GAP = 1e-2
@@ -65,21 +67,23 @@ class Outcome(NamedTuple):
 
 
 class Years(Protocol):
-    """The weather years of a search."""
+    """The weather years of all periods. `periods` has the number of each year's period."""
 
-    weights: Sequence[float]
+    periods: Sequence[int]
     facts: Sequence[YearFacts]
     rounds: list[Round]
 
     def attempt(self, trial: Trial, numbers: Sequence[int]) -> Round:
         """Return the round of some years in a trial, and append it to the `rounds`."""
 
-    def blocks(self, most_branches: int) -> Sequence[Block]:
-        """Return the outline of each year."""
+    def blocks(self, most_branches: int, numbers: Iterable[int]) -> Mapping[int, Block]:
+        """Return the outline of each of these years that has circuits to choose."""
 
 
 class Search:
-    """`show` gets the bounds of some years. No sizes cost less than `bound`, as an earlier search has shown.
+    """A search over the years that have `weights`.
+
+    `show` gets the bounds of some years. No sizes cost less than `bound`, as an earlier search has shown.
 
     After `end_s` on the monotonic clock, the search ends as soon as it has allowed sizes.
     """
@@ -88,21 +92,23 @@ class Search:
         self,
         variables: Variables,
         years: Years,
+        weights: Mapping[int, float],
         show: Callable[[Bounds, int], None],
         end_s: float = inf,
         bound: float = -inf,
     ) -> None:
         self._variables = variables
         self._years = years
-        self._weights = dict(enumerate(years.weights))
+        self._weights = dict(weights)
         self._show = show
         self._end_s = end_s
         self._bound = bound
-        facts = years.facts
+        facts = [years.facts[year] for year in weights]
         self._is_small = sum(year.intervals for year in facts) * np.sum(variables.low < variables.high) <= _SMALL
         self._lost_load = max(year.lost_load_per_mwh for year in facts)
         # At the first price, a usual MW pays for itself in one interval of shortage.
-        first_price = float(np.median(variables.money)) * facts[0].intervals / (facts[0].hours or 1.0)
+        first_price = float(np.median(variables.money)) / sum(weights.values())
+        first_price *= facts[0].intervals / (facts[0].hours or 1.0)
         self._shed_price = self._rounds[-1].shed_price if self._rounds else min(first_price, self._lost_load)
 
     @property
@@ -114,15 +120,18 @@ class Search:
     def run(self, gap: float) -> None:
         """Search until the gap is reached, no round brings news, or the time is over."""
         variables = self._variables
-        start = variables.existing.clip(variables.low, variables.high)
+        start = variables.start
         if variables.has_circuits:
             self._choose_circuits(start, gap)
             return
         saving = _MOST_OF_GAP
-        if len(self._weights) > 1 and all(len(tried.cuts) < len(self._weights) for tried in self._rounds):
-            first = self._master(self._first_years(), start)
+        first_years = self._first_years()
+        if first_years != self._weights and not any(
+            tried.cuts.keys() >= self._weights.keys() for tried in self._rounds
+        ):
+            first = self._master(first_years, start)
             start = self._descend(first, _ROUGH_GAP, saving, whole=False, is_rough=True).variables
-        if self._rounds:
+        if any(tried.cuts.keys() & self._weights.keys() for tried in self._rounds):
             saving = _FIRST_SAVING
         master = self._master(self._weights, start)
         whole = bool(variables.is_whole.any())
@@ -164,8 +173,8 @@ class Search:
                     break
             if best and (self._is_late or len(self._rounds) >= last_round):
                 break
-            blocks = self._years.blocks(_OUTLINED_BRANCHES // len(self._weights))
-            if not is_relaxed and any(block.is_full for block in blocks):
+            blocks = self._years.blocks(_OUTLINED_BRANCHES // len(self._weights), self._weights)
+            if not is_relaxed and any(block.is_full for block in blocks.values()):
                 is_relaxed = True
                 self._descend(master, max(gap / 2, _RELAXED_GAP), _MOST_OF_GAP, whole=False, is_rough=True)
             seconds = max(self._end_s - time.monotonic(), 0.0)
@@ -186,17 +195,21 @@ class Search:
 
     def _holding(self, chosen: FloatArray) -> Search:
         """Return the search for the other sizes, with these modules. Its bounds hold for no other modules."""
-        return Search(self._variables.holding(chosen), self._years, lambda *_: None, self._end_s)
+        return Search(self._variables.holding(chosen), self._years, self._weights, lambda *_: None, self._end_s)
 
     @property
     def _is_late(self) -> bool:
         return time.monotonic() >= self._end_s
 
     def _first_years(self) -> dict[int, float]:
-        """Return the likeliest years, with weights that add up to 1."""
-        by_weight = sorted(self._weights, key=self._weights.__getitem__, reverse=True)
-        years = by_weight[: ceil(len(by_weight) / _YEARS_PER_FIRST)]
-        return {year: self._weights[year] / sum(map(self._weights.__getitem__, years)) for year in years}
+        """Return the likeliest years of each period, which share the weight of that period."""
+        weights = self._weights
+        first = {}
+        for years in grouped((self._years.periods[year], year) for year in weights).values():
+            likeliest = sorted(years, key=weights.__getitem__, reverse=True)[: ceil(len(years) / _YEARS_PER_FIRST)]
+            factor = sum(map(weights.__getitem__, years)) / sum(map(weights.__getitem__, likeliest))
+            first |= {year: weights[year] * factor for year in likeliest}
+        return first
 
     def _master(self, weights: dict[int, float], start: FloatArray) -> Master:
         """Return a master program in which each year has a cut."""
@@ -252,10 +265,10 @@ class Search:
     def _bounds(self, master: Master, best: Round | None, lower_bound: float, *, whole: bool) -> Bounds:
         is_relaxed = bool(self._variables.is_whole.any()) and not whole
         if best is None:
-            return Bounds(len(self._rounds), None, lower_bound, None, is_relaxed)
+            return Bounds(len(self._years.rounds), None, lower_bound, None, is_relaxed)
         cost = master.total_cost(best)
         lower_bound = min(lower_bound, cost)
-        return Bounds(len(self._rounds), cost, lower_bound, (cost - lower_bound) / master.scale(best), is_relaxed)
+        return Bounds(len(self._years.rounds), cost, lower_bound, (cost - lower_bound) / master.scale(best), is_relaxed)
 
     def _raise_price(self) -> bool:
         """Return False if shed demand has its true price already."""

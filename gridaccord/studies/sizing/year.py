@@ -41,9 +41,10 @@ _LEEWAY_MW = 1e-5
 
 
 class YearInput(NamedTuple):
-    """A weather year. Its `case` has the `candidates`, but its scenario does not."""
+    """A weather year of the period with this number. Its `case` has the `candidates`, but its scenario does not."""
 
     name: str
+    period: int
     scenario: SentScenario
     case: Case
     candidates: Sequence[Candidate]
@@ -105,6 +106,7 @@ class SizedYear:
     """Keeps its basis from one set of sizes to the next. Raises GridAccordError."""
 
     def __init__(self, year: YearInput) -> None:
+        self.period = year.period
         self._candidates = year.candidates
         units = [unit for candidate in year.candidates if candidate.kind == "unit" for unit in candidate.parts]
         units = [*dict.fromkeys((*units, *(ramp.unit for ramp in year.ramps)))]
@@ -185,9 +187,9 @@ class SizedYear:
         packed = zlib.compress(np.rint(table * MICRO).astype(np.int64).tobytes(), 1)
         return Cut(margins.cost, cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty, packed)
 
-    def block(self, most_branches: int) -> Block:
-        assert self._outline, "only a search among circuits needs outlines"
-        return self._outline.block(most_branches)
+    def block(self, most_branches: int) -> Block | None:
+        """Return the year's outline, if it has circuits to choose."""
+        return self._outline and self._outline.block(most_branches)
 
     def _build(self, variables: FloatArray) -> None:
         """Take the circuits of a trial. While any switch is a fraction, all are like links beside the existing grid."""

@@ -36,6 +36,7 @@ MACHINERY = {
     *("market.asset", "market.collateral", "strict", "accept", "sizing_gap", "sizing_time_s"),
     *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),
     "market.tie_meters",
+    *("periods", "discount_rate", "foresight", "rules", "alternatives"),
 }
 """These keys set up chains, meters and checks. They change no dispatch and no price of a run without faults."""
 AT = {"name": "new", "bus": "c"}
