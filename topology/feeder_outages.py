@@ -48,6 +48,8 @@ class _Outage(NamedTuple):
     units: tuple[str, ...]
     cut_off: frozenset[str]
     lines: tuple[Branch, ...]
+    moves_flows: bool
+    """False if only tie-lines to the head fail, so that the remaining lines behind it keep their flows."""
 
 
 class FeederOutages:
@@ -90,12 +92,18 @@ class FeederOutages:
         if not self._outages:
             return case
         names = grouped((outage.head, name) for outage in self._outages for name in outage.names)
-        exposed = (outage for outage in self._outages if outage.head not in self._ample_heads)
+        exposed = [outage for outage in self._outages if outage.head not in self._ample_heads]
         units = grouped((outage.head, unit) for outage in exposed for unit in outage.units)
+        lines = grouped((outage.head, name) for outage in exposed if outage.moves_flows for name in outage.names)
         lost_mw = self._lost_mw({}, {}, {})
         losses = (
-            StatedLoss(terminal, head, lost_mw[terminal], tuple(dict.fromkeys(outages)), tuple(units.get(head, ())))
-            for head, outages in names.items()
+            StatedLoss(
+                terminal,
+                head,
+                lost_mw[terminal],
+                *(tuple(dict.fromkeys(ids.get(head, ()))) for ids in (names, units, lines)),
+            )
+            for head in names
             for terminal in _terminal_ids(head)
         )
         return replace(case, grid=replace(case.grid, stated_losses=tuple(losses)))
@@ -199,11 +207,13 @@ def _outages(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Outage]:
             cut_off = _cut_off(lines_below[path[-1]], outage, path[-1].head) if failing else frozenset()
             if outage.units or (cut_off and (is_named or cut_off & plants)):
                 into = tuple(line for line in failing if (line.from_bus in cut_off) != (line.to_bus in cut_off))
-                yield from (_Outage(names, feeder.head, outage.units, cut_off, into) for feeder in path)
+                at_head = sum(path[0].head in (line.from_bus, line.to_bus) for line in into)
+                moves_flows = bool(outage.units) or at_head < len(failing)
+                yield from (_Outage(names, one.head, outage.units, cut_off, into, moves_flows) for one in path)
 
 
 def _cut_off(lines: Sequence[Branch], outage: NamedOutage, head: str) -> frozenset[str]:
-    """Return the buses of a feeder that lose their connection to its head."""
+    """Return the buses of a feeder and its streets that lose their connection to its head."""
     names = [head, *(bus for line in lines for bus in (line.from_bus, line.to_bus))]
     buses, ends = np.unique(names, return_inverse=True)
     pairs = ends[1:].reshape(-1, 2)

@@ -158,8 +158,9 @@ def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
     terminals = {terminal.id for terminal in network.terminals}
     can_fail = network.security.can_fail
     rule = SplitRule.of(grid)
+    only_stated = grid.stated_outages.difference(*(loss.exposing_outages for loss in grid.stated_losses))
     joints = splitting_joints(
-        network, can_fail, network.joint_outages, terminals, rule, network.real_bus_count, grid.stated_outages
+        network, can_fail, network.joint_outages, terminals, rule, network.real_bus_count, only_stated
     )
     return replace(network, joint_outages=joints)
 

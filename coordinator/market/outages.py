@@ -370,7 +370,7 @@ class OutageFactors:
     @classmethod
     def of(cls, network: DcNetwork) -> OutageFactors:
         """Return the factors of a whole network that has outages. Equal large networks share their work."""
-        if network.terminals and network.security is not None:
+        if network.has_pickup and network.security is not None:
             factors = cls._shared(network.with_shares(NO_SHARES))
             assert factors.pickup is not None, "a network with terminals has a pick-up"
             shares = share_at_buses(network), responding_lines(network), network.shares.room_weight
@@ -390,7 +390,7 @@ class OutageFactors:
         susceptance = network.susceptance_w_per_rad.astype(np.float64)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
-        pickup = Pickup.of(network) if network.terminals else None
+        pickup = Pickup.of(network) if network.has_pickup else None
         joints = joints_of(network, (network.from_bus, network.to_bus))
         found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints, pickup)
         # Regions may state an outage by any of its choices.

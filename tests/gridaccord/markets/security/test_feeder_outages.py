@@ -159,3 +159,57 @@ def test_a_consortium_states_the_sizes_in_its_grid(tmp_path):
 def test_a_consortium_needs_the_size_of_a_store_in_a_feeder(tmp_path):
     with pytest.raises(ga.GridAccordError, match="how much power the outage of battery-lane can take"):
         consortium_grid(tmp_path, resources=[{"name": "battery-lane", "bus": "lane", "kind": "battery"}])
+
+
+def cleared(folder, tables, security, *, on_chains, bidders=("lane",), **keys):
+    """Return the result of a study, or of a verified run."""
+    meters = tables["units"].count("\n") + 2 * tables["buses"].count("\n")
+    keys |= {"organizations": 1, "devices": {"meters": meters, "flexible_share": 0}} if on_chains else RIGID
+    is_coupled = keys.pop("coupled", False)
+    market = ga.Study(written(folder / "case", tables), security=security, bid_in_parent=list(bidders), **keys)
+    if not on_chains:
+        return market.simulate(coupled=is_coupled)
+    run = market.run(output=folder / "run", in_process=True)
+    assert run.verified
+    return run
+
+
+SPUR = LANE | {
+    "buses": LANE["buses"] + "\nfarm,lane,0",
+    "branches": LINES + "line,north,south,0,0.1,900,900\ncable,south,lane,0,0.1,50,50\nspur,lane,farm,0,0.1,50,50",
+    "units": UNITS.replace("engine,lane", "engine,farm") + "hydro,north,0,900,1\ndiesel,lane,0,20,",
+    "cost_polynomials": LANE["cost_polynomials"] + "\ndiesel,0,90",
+}
+"""The engine hangs on a spur. Without that, the cable would carry 60 MW. It bears 50, so the diesel makes 10 MW."""
+
+
+@pytest.mark.parametrize(
+    ("stages", "on_chains"), [*((stages, False) for stages in STAGES), (STAGES[0], True), (STAGES[2], True)], ids=str
+)
+def test_a_feeder_secures_its_cable_against_a_part_that_is_cut_off(tmp_path, stages, on_chains):
+    result = cleared(tmp_path, SPUR, "spur", on_chains=on_chains, **stages)
+    assert_secured(result, [350], [0])
+    assert result.dispatch["diesel"].item() == pytest.approx(10, abs=0.01)
+    assert on_chains or result.lmp[["lane", "farm"]].iloc[0].tolist() == pytest.approx([90, 10], abs=0.01)
+
+
+@pytest.mark.parametrize("bidders", [(), ("lane",)], ids=str)
+def test_a_feeder_secures_its_cable_against_demand_that_is_cut_off(tmp_path, bidders):
+    """Without the farm's 30 MW, the cable would carry all of the engine's power. So the engine makes only 50 MW."""
+    tables = SPUR | {
+        "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,340\nlane,lane,0\nfarm,lane,30",
+        "units": UNITS.replace("0,40,", "0,70,") + "hydro,north,0,900,1\ndiesel,lane,0,20,",
+    }
+    result = cleared(tmp_path, tables, "spur", on_chains=False, bidders=bidders)
+    assert_secured(result, [320], [0])
+    assert result.dispatch["engine"].item() == pytest.approx(50, abs=0.01)
+
+
+def test_a_part_that_is_cut_off_takes_its_streets_with_it(tmp_path):
+    """The engine lies in a street behind the spur. Hydro keeps room for its 40 MW, and the diesel makes 10 MW."""
+    tables = SPUR | {
+        "buses": SPUR["buses"] + "\nyard,yard,0",
+        "branches": SPUR["branches"] + "\ngate,farm,yard,0,0.1,50,50",
+        "units": UNITS.replace("engine,lane", "engine,yard") + "hydro,north,0,380,1\ndiesel,lane,0,20,",
+    }
+    assert_secured(cleared(tmp_path, tables, "spur", on_chains=False, bidders=["lane", "yard"]), [340], [10])
