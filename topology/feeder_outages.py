@@ -6,6 +6,8 @@ an outage are linear in the lost power, so any loss between these two is secure 
 
     loss of a unit or a store <= its available power
     loss of a part that is cut off <= min(its available power - its firm demand, the ratings of the failing lines)
+
+Plans take these amounts from the grid and its series. With each bid, a feeder then narrows them to what is on offer.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
-from math import inf
+from math import ceil, floor, inf
 from typing import NamedTuple
 
 import numpy as np
@@ -21,18 +23,22 @@ import scipy.sparse as sp
 
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import KEY, LEAVE_OUT, BiddingFeeder
-from topology.dc import component_labels, outages_by_name, selected_outages
+from topology.dc import DcNetwork, component_labels, outages_by_name, selected_outages
 from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
+    STATED,
     Branch,
     Case,
     Grid,
+    LostPart,
     NamedOutage,
     StatedLoss,
+    real_bus,
     resource_name,
     terminal_site,
 )
+from topology.pickup import LossesAtHeads, PowerRange
 from topology.terminals import switching_states
 from topology.varying import STATED_LOSS, Values, is_off, varied_grid
 
@@ -41,9 +47,10 @@ _Path = tuple[BiddingFeeder, ...]
 
 
 class _Outage(NamedTuple):
-    """An outage behind a `head`. `lines` are the failing ones that lead into the part which is `cut_off`."""
+    """An outage in a `feeder`, behind a `head`. `lines` are the failing ones that lead into the part `cut_off`."""
 
     names: tuple[str, ...]
+    feeder: str
     head: str
     units: tuple[str, ...]
     cut_off: frozenset[str]
@@ -106,7 +113,17 @@ class FeederOutages:
             for head in names
             for terminal in _terminal_ids(head)
         )
-        return replace(case, grid=replace(case.grid, stated_losses=tuple(losses)))
+        name_of = {device.id: device.resource for device in case.grid.devices} | dict(case.grid.resource_names)
+        parts = dict.fromkeys(
+            LostPart(
+                outage.feeder,
+                tuple(name_of[unit] for unit in outage.units if unit in name_of),
+                tuple(sorted(outage.cut_off)),
+                tuple(line.id for line in outage.lines),
+            )
+            for outage in self._outages
+        )
+        return replace(case, grid=replace(case.grid, stated_losses=tuple(losses), lost_parts=tuple(parts)))
 
     def series(self, intervals: Iterable[tuple[Mapping[str, float], Mapping[str, float], Values]]) -> list[Values]:
         """Return the stated losses that vary, given the demand, the available power and the other series."""
@@ -137,6 +154,51 @@ class FeederOutages:
             lost_mw[supply] = max(lost_mw.get(supply, 0.0), most_mw)
             lost_mw[demand] = min(lost_mw.get(demand, 0.0), least_mw)
         return lost_mw
+
+
+def offered_loss_w(network: DcNetwork, offers: Iterable[tuple[str, int, int, int]]) -> PowerRange:
+    """Return the least and the most that an outage can take from a feeder or its streets, given the feeder's offers.
+
+    Each offer has its resource, the position of its site, its fixed power, and the width of all its steps.
+    """
+    stated = (terminal.id for terminal in network.terminals if terminal.kind == STATED)
+    losses_w = [0.0, *(network.shift_flow_w.item(network.branch_ids.index(line)) for line in stated)]
+    at_bus: dict[str, list[tuple[str, float, float]]] = {}
+    of_resource: dict[str, list[tuple[str, float, float]]] = {}
+    outlets = _outlets(network) if network.lost_parts else []
+    for name, site, fixed_w, width_w in offers if outlets else ():
+        for bus, gain in outlets[site]:
+            # The market can curtail a fixed injection at any time, but sheds demand only as a last resort.
+            least_w, most_w = sorted((gain * min(fixed_w, 0), gain * (fixed_w + width_w)))
+            at_bus.setdefault(bus, []).append((name, least_w, most_w))
+            of_resource.setdefault(name, []).append((bus, least_w, most_w))
+    rating_w = dict(zip(network.branch_ids, np.maximum(network.flow_max_w, -network.flow_min_w).tolist(), strict=True))
+    for _, resources, buses, lines in network.lost_parts:
+        behind = [entry for bus in buses for entry in at_bus.get(bus, ())]
+        failing = [entry for name in resources for entry in of_resource.get(name, ()) if entry[0] not in buses]
+        carried_w = sum(rating_w.get(line, 0) for line in lines)
+        for end in (1, 2):
+            behind_w = min(max(sum(entry[end] for entry in behind), -carried_w), carried_w)
+            losses_w.append(behind_w + sum(entry[end] for entry in failing))
+    return floor(min(losses_w)), ceil(max(losses_w))
+
+
+def _outlets(network: DcNetwork) -> list[list[tuple[str, float]]]:
+    """Return the real electric buses at which each site injects, each with the power for 1 W of an offer."""
+    bus_of = {terminal.id: terminal.bus for terminal in network.terminals}
+    buses = [real_bus(bus_of.get(bus, bus)) for bus in network.bus_ids]
+    gains = [[(bus, 1.0)] for bus in range(network.bus_count)]
+    gains += ([*enumerate(column)] for column in network.conversions.matrix(network.bus_count).T.tolist())
+    return [[(buses[at], gain) for at, gain in own if gain and network.carriers[at] == ELECTRICITY] for own in gains]
+
+
+def losses_at_heads(stated: Iterable[tuple[str, PowerRange | None]]) -> LossesAtHeads:
+    """Return the widest loss at each head, given those of its feeders. If one states none, the grid's losses hold."""
+    return {
+        head: (min(0, *(own[0] for own in known)), max(0, *(own[1] for own in known)))
+        for head, losses in grouped(stated).items()
+        if len(known := [*filter(None, losses)]) == len(losses)
+    }
 
 
 class _Source(NamedTuple):
@@ -209,7 +271,9 @@ def _outages(grid: Grid, path_of: Mapping[str, _Path]) -> Iterator[_Outage]:
                 into = tuple(line for line in failing if (line.from_bus in cut_off) != (line.to_bus in cut_off))
                 at_head = sum(path[0].head in (line.from_bus, line.to_bus) for line in into)
                 moves_flows = bool(outage.units) or at_head < len(failing)
-                yield from (_Outage(names, one.head, outage.units, cut_off, into, moves_flows) for one in path)
+                yield from (
+                    _Outage(names, path[0].name, one.head, outage.units, cut_off, into, moves_flows) for one in path
+                )
 
 
 def _cut_off(lines: Sequence[Branch], outage: NamedOutage, head: str) -> frozenset[str]:

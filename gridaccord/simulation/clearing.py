@@ -31,7 +31,7 @@ from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
-from topology.pickup import Responder
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder
 from topology.regions import RegionCut
 from topology.shifters import chosen_shifts_deg
 from topology.units import W_PER_MW
@@ -193,7 +193,13 @@ class CoupledClearing:
         site = np.array([at[one][1] for one in sites], dtype=np.int64)
         self._members = [(np.array(own, np.int64), tuple(names[one] for one in own), site[own]) for own in members]
 
-    def clear(self, interval: Interval, book: Book, responders: Sequence[Responder] = ()) -> Dispatch:
+    def clear(
+        self,
+        interval: Interval,
+        book: Book,
+        responders: Sequence[Responder] = (),
+        lost_w: LossesAtHeads = NO_LOSSES_AT_HEADS,
+    ) -> Dispatch:
         """Return the optimum. Raises RoundLimitError, CertificateError, SolverError."""
         cut, given = self._market.cut, []
         for region, (places, names, site) in zip(cut.regions, self._members, strict=True):
@@ -201,12 +207,13 @@ class CoupledClearing:
             table = tabulate(own.at_sites(names, site, len(region.network.site_ids)), self._market.rules)
             given.append(Offered(region.network, table, site, own.fixed_w, own.sheddable_w.astype(np.int64)))
         steps, power_w = [one.table.steps for one in given], np.zeros(len(book.fixed_w))
-        outcome = self._market.couple(interval, steps, responders)
+        outcome = self._market.couple(interval, steps, responders, lost_w)
         network = self._market.network
         for (places, _, _), offered, clearing in zip(self._members, given, outcome.clearings, strict=True):
             power_w[places] = [row.power_w for row in scheduled(offered, clearing)]
         whole = combined_clearing(cut, outcome, steps)[1]
-        flow_w, link_w = (one.astype(np.float64) for one in (whole.flow_w(cut.network), whole.link_w))
+        flow_w = whole.flow_w(cut.network.with_stated_losses(lost_w)).astype(np.float64)
+        link_w = whole.link_w.astype(np.float64)
         if cut.network.resistance is None:  # Otherwise other angles would have other losses.
             least_shifts = LeastShifts(network, self._market.rules) if responders else self._least_shifts
             flow_w, link_w = least_shifts.flows_w(flow_w, link_w)

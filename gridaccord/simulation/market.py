@@ -24,7 +24,7 @@ from coordinator.market.tree.session import TreeSession
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation import money
 from topology.grid import Grid
-from topology.pickup import Responder
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder
 from topology.regions import RegionCut
 from topology.varying import Values, of_network, varied_grid
 
@@ -70,7 +70,13 @@ class RegionalMarket:
         """The size of the boundary equivalents in bytes. Regions send them once for each topology."""
         return self._session.setup_traffic.total
 
-    def couple(self, interval: Interval, steps: Sequence[StepTable], responders: Sequence[Responder] = ()) -> Outcome:
+    def couple(
+        self,
+        interval: Interval,
+        steps: Sequence[StepTable],
+        responders: Sequence[Responder] = (),
+        lost_w: LossesAtHeads = NO_LOSSES_AT_HEADS,
+    ) -> Outcome:
         """Couple one interval. `steps` has one table of offer steps for each region.
 
         Raises RoundLimitError, CertificateError, SolverError.
@@ -78,7 +84,7 @@ class RegionalMarket:
         session = self._session
         has_pickup = bool(self.cut.network.terminals)
         if has_pickup and isinstance(session, CouplingSession):
-            session.use_responders(responders)
+            session.use_responders(responders, lost_w)
         if self._unit == 1:
             outcome = self._couple(interval, steps)
         else:

@@ -18,6 +18,7 @@ from coordinator.interval.chain.region.taps import taps_at_gate
 from coordinator.interval.party.changed_grid import with_feeders
 from coordinator.interval.party.dispatch import (
     Offered,
+    losses_of_feeders,
     offered,
     priced,
     scheduled,
@@ -29,7 +30,7 @@ from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.patience import HUB_SILENCE
 from coordinator.interval.party.region_duty import Drafts
 from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge, RegionParty
-from coordinator.interval.statements.letters import Basis, Instruction
+from coordinator.interval.statements.letters import Basis, Instruction, OwnCurve
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledDivision, credit, scheduled_wh
 from coordinator.interval.statements.shipments import within_int64
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
@@ -38,7 +39,9 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.feeder_bid import FeederMarket, allows
 from coordinator.market.offers import MarketRules
+from topology.arrays import sums_by
 from topology.dc import PER_POSITION
+from topology.feeder_outages import offered_loss_w
 from topology.regions import RegionGrid
 
 _CLEARING_S = 60
@@ -111,14 +114,21 @@ class FeederDuty:
             return self._draft(topic, inputs, lambda: self._schedule(here, gate, instruction, follows=follows))
         if curve is None and not gives_up and not parent_mail(here).has_notice:
             topic = Topic(gate, Step.CURVE)
-            # A parent before protocol version 10 would refuse a curve with two anchors.
+            # A parent before protocol version 10 would refuse a curve with two anchors, or with a loss.
             has_range = parent_mail(here).reads_demand or not parent_mail(here).read.number
             return self._draft(topic, has_range, lambda: self._curve(here, gate, has_range=has_range))
         # Without any price, the energy of this interval waits for the bill of the next schedule.
         return {}
 
     def _curve(self, here: RegionIntervals, gate: Interval, *, has_range: bool) -> bytes:
-        return Curve.of(self._market_in(here, gate)[1].curve(has_range=has_range)).encode()
+        own, market = self._market_in(here, gate)
+        curve = Curve.of(market.curve(has_range=has_range))
+        if not (has_range and own.network.security and here.applies(Rule.PICKUP, gate)):
+            return OwnCurve(curve).encode()
+        book = own.table.book
+        columns = own.bus, own.fixed_w, sums_by(book.offer, book.width_w, len(own.bus))
+        offers = zip(book.offer_ids, *(column.tolist() for column in columns), strict=True)
+        return OwnCurve(curve, offered_loss_w(own.network, offers)).encode()
 
     def _draft(self, topic: Topic, inputs: object, compute: Callable[[], bytes]) -> dict[Topic, bytes]:
         """Return a message, which is computed only once for its inputs. If that fails, abstain."""
@@ -143,9 +153,12 @@ class FeederDuty:
     def _market_in(self, here: RegionIntervals, gate: Interval) -> tuple[Offered, FeederMarket]:
         """Return the market of the last gate. Its offers and its grid are final, so curve and division share it."""
         if self._market is None or self._market[0] != gate:
-            network = self._known_at_gate(here, gate).grid.network
+            offers = here.offers(gate)
+            resources = here.resources()
+            lost_w = losses_of_feeders((*offers, *here.unoffered(gate)), resources, here.stated_losses_w(gate))
+            network = self._known_at_gate(here, gate).grid.network.with_stated_losses(lost_w)
             rules = feeder_rules(self.known.rules, here, gate)
-            own = offered(here.offers(gate), here.resources(), network, rules)
+            own = offered(offers, resources, network, rules)
             head = network.bus_ids.index(self._parent.head)
             self._market = gate, own, FeederMarket(network, head, own.table.steps, rules)
         return self._market[1:]

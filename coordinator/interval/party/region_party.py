@@ -18,6 +18,7 @@ from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.border_losses import kept_tie_flows_w, with_border_losses
 from coordinator.interval.party.dispatch import (
     known_prices,
+    losses_of_feeders,
     offered,
     priced,
     scheduled,
@@ -56,6 +57,7 @@ from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
+from topology.pickup import NO_LOSSES_AT_HEADS, PowerRange
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -117,6 +119,7 @@ class RegionParty:
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
         planned_shares: Sequence[PlannedShare] = (),
+        lost_w: Mapping[str, PowerRange] = NO_LOSSES_AT_HEADS,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -124,7 +127,8 @@ class RegionParty:
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
-        `reveals_first` and `last_round`. The first round has losses like `last_losses`.
+        `reveals_first` and `last_round`. The first round has losses like `last_losses`. `lost_w` has what the
+        outages of feeders can take, by their resources.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -138,7 +142,8 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
-                agent.use_responders(responders_of(known.grid.network.terminals, offers, planned_shares))
+                responders = responders_of(known.grid.network.terminals, offers, planned_shares)
+                agent.use_responders(responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:

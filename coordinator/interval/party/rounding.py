@@ -15,7 +15,8 @@ from google.protobuf.message import Message
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.conduct.suspects import Suspects
 from coordinator.interval.statements.decisions import Committed
-from coordinator.interval.statements.schedules import Bill, Curve, Schedule
+from coordinator.interval.statements.letters import OwnCurve
+from coordinator.interval.statements.schedules import Bill, Schedule
 from coordinator.interval.statements.topics import Step
 from coordinator.market.coupling.wire import HUB, only, parse
 from coordinator.market.errors import ProtocolError
@@ -206,8 +207,9 @@ def _schedule(message: bytes) -> Split:
 
 
 def _curve(message: bytes) -> Split:
-    curve = Curve.decode(message)
-    powers_w = [curve.fixed_w, *(step.width_w for step in curve.steps)]
+    signed = OwnCurve.decode(message)
+    curve = signed.curve
+    powers_w = [curve.fixed_w, *(step.width_w for step in curve.steps), *(signed.lost_w or ())]
     prices = [step.price_micro_per_mwh for step in curve.steps]
     cost_units = GAP_UNITS // (MICRO << PRICE_BITS)
     return (), [(UNITS, powers_w), (UNITS, prices), (cost_units, [curve.fixed_cost_micro_per_h])]

@@ -34,11 +34,22 @@ class Basis(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Bid(Record):
-    """A feeder's curve for an interval."""
+class OwnCurve(Record):
+    """The curve that a feeder's validators sign, with the least and the most power that an outage can take from it."""
 
+    ADDED = 1
+    curve: Curve
+    lost_w: tuple[Int64, Int64] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Bid(Record):
+    """A feeder's `OwnCurve` for an interval."""
+
+    ADDED = 1
     interval: Interval
     curve: Curve
+    lost_w: tuple[Int64, Int64] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ from coordinator.market.outages import OutageLimits
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import DcNetwork
-from topology.pickup import Responder, Shares
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder, Shares
 from topology.regions import RegionCut
 
 DEFAULT_ROUND_LIMIT = 50
@@ -133,15 +133,16 @@ class CouplingSession:
         self.hub = Hub(self.public, rules, asset)
         self.use_responders(cut.network.shares.responders)
 
-    def use_responders(self, responders: Sequence[Responder]) -> None:
+    def use_responders(self, responders: Sequence[Responder], lost_w: LossesAtHeads = NO_LOSSES_AT_HEADS) -> None:
         """Let these units pick up lost power, from the next interval on. The active flowgates stay."""
         self._responders = tuple(responders)
+        self._network = self.cut.network.with_stated_losses(lost_w)
         for region in self.regions:
-            region.use_responders(responders)
+            region.use_responders(responders, lost_w)
 
     def network_of(self, outcome: Outcome) -> DcNetwork:
         """Return the whole network with the shares that the latest outcome has."""
-        return self.cut.network.with_shares(Shares(self._responders, outcome.public.room_weight))
+        return self._network.with_shares(Shares(self._responders, outcome.public.room_weight))
 
     def couple(
         self,

@@ -119,6 +119,7 @@ def _divided(history: RegionHistory, interval: Interval, whole: DcNetwork, rules
     signed = history.schedules[interval]
     stated = signed.schedule.division
     assert stated is not None, "a feeder's chain takes no schedule without a division"
+    whole = whole.with_stated_losses(history.losses_at_heads(interval))
     network = without_idle_outages(whole)
     offers = offered(history.sorted_offers(interval), history.resources, network, rules)
     problem = Problem(network, offers.table.steps, rules)

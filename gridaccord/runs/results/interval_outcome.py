@@ -52,7 +52,7 @@ from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Settings
 from topology.grid import offering_site
 from topology.kron import KronReduction
-from topology.pickup import NO_SHARES, Responder, Shares
+from topology.pickup import NO_SHARES, LossesAtHeads, Responder, Shares
 from topology.regions import RegionGrid
 from topology.units import W_PER_MW
 
@@ -100,6 +100,8 @@ class IntervalOutcome:
     link_w: IntArray | None = None
     shares: Shares = NO_SHARES
     """The units of the coupled regions that pick up lost power."""
+    lost_w: LossesAtHeads = field(default_factory=dict)
+    """The losses that the feeders of these regions have stated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,6 +237,9 @@ class GridStudy:
         link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
         injection = self._injection_w(regions, known, link_w)
         flow_w, curves = self._flow_w(injection - loss_w, switched), ended.agreement.curves if ended.agreement else ()
+        together = (region for region, found in zip(regions, known, strict=True) if not found.is_alone)
+        lost_w = {head: own_w for region in together for head, own_w in region.losses_at_heads(interval).items()}
+        flow_w += network.with_stated_losses(lost_w).shift_flow_w - network.shift_flow_w
         coupled = (found.schedule for found in known if not found.is_alone)
         voltages, voltage_price = stated_voltages(switched.network, coupled), np.zeros(network.bus_count)
         if public is not None:
@@ -302,6 +307,7 @@ class GridStudy:
             sum_price=sum_price,
             voltage_price=voltage_price,
             shares=NO_SHARES if public is None else self._shares(ended, regions, public.room_weight),
+            lost_w=lost_w,
         )
 
     def _shares(self, ended: EndedInterval, regions: Sequence[RegionHistory], room_weight: int) -> Shares:

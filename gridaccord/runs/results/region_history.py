@@ -38,7 +38,8 @@ from coordinator.interval.chain.region.sites import has_former_sites
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT, UNSETTLED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.party.changed_grid import with_dc_losses
-from coordinator.interval.statements.letters import Letter
+from coordinator.interval.party.dispatch import losses_of_feeders
+from coordinator.interval.statements.letters import Letter, OwnCurve
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.responders import PlannedShare, PlannedShares
 from coordinator.interval.statements.schedules import Bill as MeteredBill
@@ -67,6 +68,7 @@ from gridaccord.ledgers.run_ledgers import ChainFile, read_view
 from gridaccord.runs.results.feeder_mail import FeederMail
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.grid import ELECTRICITY, feeder_resource
+from topology.pickup import LossesAtHeads, PowerRange
 from topology.regions import RegionGrid
 from topology.units import RATIO_BITS
 
@@ -163,6 +165,8 @@ class RegionHistory:
     exchanged_micro: dict[Interval, int] = field(default_factory=dict)
     """The amounts that the region has accepted for metered exchange, in intervals without a sheet."""
     planned_shares: dict[Interval, tuple[PlannedShare, ...]] = field(default_factory=dict)
+    stated_losses_w: dict[Interval, dict[str, PowerRange]] = field(default_factory=dict)
+    """The losses in the bids of feeders, by resource."""
     first_borders: Borders | None = None
     """The first borders in a schedule. They also hold for earlier intervals on sheets, whose schedules had none."""
     tie_readings: dict[Interval, tuple[Metered, ...]] = field(default_factory=dict)
@@ -227,6 +231,12 @@ class RegionHistory:
     def _take_offers(self, books: RegionIntervals) -> None:
         for interval in {Interval.of_key(key.removeprefix(OFFER_KEY)) for key, _ in books.records.items(OFFER_KEY)}:
             self.offers[interval] = books.offers(interval)
+            self.stated_losses_w[interval] = books.stated_losses_w(interval)
+
+    def losses_at_heads(self, interval: Interval) -> LossesAtHeads:
+        """Return the losses with which the region has cleared an interval."""
+        stated_w = self.stated_losses_w.get(interval, {})
+        return losses_of_feeders(self.offers.get(interval, ()), self.resources, stated_w)
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""
@@ -239,6 +249,7 @@ class RegionHistory:
         return replace(
             self,
             offers=_since(self.offers, from_s),
+            stated_losses_w=_since(self.stated_losses_w, from_s),
             schedules=_since(self.schedules, from_s),
             bills=[bill for bill in self.bills if bill.interval.start_s >= from_s],
             day_ahead=replace(
@@ -492,6 +503,10 @@ class RegionHistory:
             bid = Letter.decode(posted.letter.value or b"").bid
             assert bid is not None, "the chain has taken the letter's curve"
             self._add_offers(Offers(bid.interval, ((feeder_resource(posted.feeder), bid.curve),)))
+            stated_w = self.stated_losses_w.setdefault(bid.interval, {})
+            stated_w.pop(feeder_resource(posted.feeder), None)
+            if bid.lost_w:
+                stated_w[feeder_resource(posted.feeder)] = bid.lost_w
 
     def _add_escrow_event(self, event: EscrowEvent) -> None:
         if isinstance(event, EscrowReceipt) and event.verdict is Verdict.APPLIED:
@@ -511,6 +526,8 @@ class RegionHistory:
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
             schedule = replace(schedule, rows=tuple(map(_shared_schedule, rows)), unoffered=())
             own = self.offers.get(interval, {}) | nothing
+            for name in nothing:
+                self.stated_losses_w.get(interval, {}).pop(name, None)
             if self.incomplete_until_s is not None and any(row.resource not in own for row in rows):
                 self.incomplete_until_s = interval.end_s
                 return
@@ -521,7 +538,7 @@ class RegionHistory:
             for row in (row for row in schedule.rows if row.resource in self.feeder_gaps.feeders):
                 self.feeder_rows.setdefault(row.resource, {})[interval] = row
         elif topic.step is Step.CURVE:
-            self.curves[interval] = Curve.decode(statement.message)
+            self.curves[interval] = OwnCurve.decode(statement.message).curve
         elif topic.step is Step.SHIPMENTS:
             self.delivered += Batch.decode(statement.message).shipments
         elif topic.step is Step.TIES:

@@ -71,6 +71,8 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import parameter, present_name, protocol
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
+from topology.grid import FEEDER
+from topology.pickup import PowerRange
 
 NAME = "interval_region"
 PREFIX = NAME.encode() + b"/"
@@ -139,8 +141,11 @@ class Paid(Record):
 class OwnOffer(Record):
     """An offer and its owner. This owner is billed even if the resource is sold before the interval."""
 
+    ADDED = 1
     owner: str
     curve: Curve
+    lost_w: tuple[Int64, Int64] | None = None
+    """As in the `Bid` of a feeder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +231,12 @@ class RegionIntervals:
         """Return the offers for an interval, by resource."""
         prefix = OFFER_KEY + interval.encode()
         return {key[len(prefix) :].decode(): OwnOffer.decode(value).curve for key, value in self.records.items(prefix)}
+
+    def stated_losses_w(self, interval: Interval) -> dict[str, PowerRange]:
+        """Return the losses that feeders have stated with their offers for an interval, by resource."""
+        prefix = OFFER_KEY + interval.encode()
+        offers = ((key, OwnOffer.decode(value)) for key, value in self.records.items(prefix + FEEDER.encode()))
+        return {key[len(prefix) :].decode(): offer.lost_w for key, offer in offers if offer.lost_w}
 
     def period(self, interval: Interval) -> Period | None:
         """Return the period of an interval. It has none if its gate closed under protocol version 1."""

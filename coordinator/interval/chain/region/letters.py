@@ -38,7 +38,7 @@ from coordinator.interval.chain.region.feeder_shipments import take_shipments
 from coordinator.interval.chain.region.gates import are_offers_final
 from coordinator.interval.chain.region.offers import take_offers
 from coordinator.interval.chain.region.routing import return_unconfirmed
-from coordinator.interval.statements.letters import GAPS_MAX, Basis, Bid, Gap, Instruction, Letter
+from coordinator.interval.statements.letters import GAPS_MAX, Basis, Bid, Gap, Instruction, Letter, OwnCurve
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule
 from coordinator.interval.statements.topics import ALONE, Interval, Topic
 from coordinator.ledger.errors import Rejected
@@ -94,11 +94,18 @@ def _opened(mail: Mail, proof: ProvenEntry, key: bytes) -> Letter | None:
     has_positions = letter is not None and letter.instruction is not None and letter.instruction.for_positions
     if (has_sums or has_positions) and not Rule.GROSS_DEMAND.applies(mail.books.context.view):
         raise DecodeError("a letter states no shared sums and no positions before protocol version 10")
+    if letter is not None and letter.bid is not None:
+        _check_loss(mail.books, letter.bid)
     if letter is not None and letter.number > mail.read.number:
         return letter
     if mail.chains.epoch(chain_id) == epoch_before:
         raise Rejected("again", "the chain has already read this letter, or a later one")
     return None
+
+
+def _check_loss(books: RegionIntervals, bid: Bid) -> None:
+    if bid.lost_w and not Rule.PICKUP.applies(books.context.view):
+        raise DecodeError("a bid states no loss before protocol version 10")
 
 
 # The parent's side.
@@ -151,7 +158,7 @@ def _take_bid(books: RegionIntervals, feeder: Feeder, bid: Bid) -> None:
         refusal = NO_COLLATERAL
     try:
         if not refusal:
-            take_offers(books, feeder.resource, Offers(bid.interval, ((feeder.resource, bid.curve),)))
+            take_offers(books, feeder.resource, Offers(bid.interval, ((feeder.resource, bid.curve),)), bid.lost_w)
     except Rejected as error:
         refusal = error.code
     if refusal != mail.sent.refusal:
@@ -212,7 +219,10 @@ def send_bid(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     is_open = gate is not None and are_offers_final(books.context.view, gate) and not books.has_schedule(gate)
     if not is_open or topic != Topic(topic.interval, topic.step) or topic.interval != gate or own_bid(books, gate):
         raise Rejected("unexpected", f"{topic}: only the interval whose gate closed last gets a curve, and only once")
-    mail.send(bid=Bid(gate, Curve.decode(message)))
+    signed = OwnCurve.decode(message)
+    bid = Bid(gate, signed.curve, signed.lost_w)
+    _check_loss(books, bid)
+    mail.send(bid=bid)
 
 
 def own_bid(books: RegionIntervals, interval: Interval) -> Curve | None:

@@ -21,19 +21,20 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import FEEDER_ANCHORS, MarketRules
+from topology.pickup import PowerRange
 
 
 def on_offers(context: Context, content: bytes) -> None:
     take_offers(RegionIntervals(context), context.signer, Offers.decode(content))
 
 
-def take_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
-    """Store offers that are not sealed, while their gate is open. Raises Rejected."""
+def take_offers(books: RegionIntervals, signer: str, offers: Offers, lost_w: PowerRange | None = None) -> None:
+    """Store offers that are not sealed, while their gate is open. A feeder states `lost_w`. Raises Rejected."""
     check_open(books, offers.interval)
     selling = [books.resource(name) for name, curve in offers.curves if curve.highest_w > 0]
     for owner in sorted({resource.owner for resource in selling if resource is not None}):
         _check_can_sell(books, owner)
-    put_offers(books, signer, offers)
+    put_offers(books, signer, offers, lost_w)
 
 
 def _check_can_sell(books: RegionIntervals, owner: str) -> None:
@@ -44,7 +45,7 @@ def _check_can_sell(books: RegionIntervals, owner: str) -> None:
         raise Rejected("low_score", f"{problem}; the score recovers a little every day")
 
 
-def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
+def put_offers(books: RegionIntervals, signer: str, offers: Offers, lost_w: PowerRange | None = None) -> None:
     """Store the offers of an owner or its agent. Raises Rejected if an offer breaks the rules of the market."""
     for name, curve in offers.curves:
         resource = resource_at_gate(books, offers.interval, name)
@@ -60,5 +61,5 @@ def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
             limits = f"{resource.lowest_w} to {resource.highest_w} W"
             raise Rejected("bad_offer", f"offer {name} exceeds the limits of its connection ({limits})")
         books.records.put(
-            OFFER_KEY + offers.interval.encode() + name.encode(), OwnOffer(resource.owner, curve).encode()
+            OFFER_KEY + offers.interval.encode() + name.encode(), OwnOffer(resource.owner, curve, lost_w).encode()
         )

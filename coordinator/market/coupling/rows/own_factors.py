@@ -89,6 +89,10 @@ class OwnFactors:
     def _through_boundary(self, gates: Sequence[ActiveFlowgate]) -> FloatArray:
         return self._reduction.bus_factors(np.array([gate.row[self._block] for gate in gates]))
 
+    def use_grid(self, region: RegionGrid) -> None:
+        """Take the fixed flows of another version of the region's grid."""
+        self._region = region
+
     def loading_w(self, injection_w: IntArray) -> FloatArray:
         """Return the flow on each flowgate that these bus injections and the region's phase shifters cause."""
         network, own = self._region.network, self._line >= 0

@@ -548,7 +548,8 @@ def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutc
 
 
 def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, together: list[int]) -> Part:
-    grid, network = record.study.grid, record.study.grid.network.with_shares(outcome.shares)
+    grid = record.study.grid
+    network = grid.network.with_stated_losses(outcome.lost_w).with_shares(outcome.shares)
     regions = tuple(record.regions[number] for number in together)
     alone = list(outcome.alone)
     foreign: BoolArray = np.isin(grid.region_of_branch, alone)

@@ -213,3 +213,57 @@ def test_a_part_that_is_cut_off_takes_its_streets_with_it(tmp_path):
         "units": UNITS.replace("engine,lane", "engine,yard") + "hydro,north,0,380,1\ndiesel,lane,0,20,",
     }
     assert_secured(cleared(tmp_path, tables, "spur", on_chains=False, bidders=["lane", "yard"]), [340], [10])
+
+
+WITH_STORE = NARROW | {
+    "units": "id,bus,min_mw,max_mw,pickup_share\ngas,south,0,25,\nengine,lane,0,10,\nhydro,north,0,900,1"
+}
+"""The line bears 380 MW, and keeps room for the engine's 10. So gas adds 20 MW. Room for 40 MW would shed 25."""
+WAYS = [{"on_chains": False}, {"on_chains": False, "coupled": True}, {"on_chains": True}]
+
+
+def store_at(bus):
+    return [{"name": "shed", "bus": bus, "power_mw": 40, "energy_mwh": 40, "initial": 0}]
+
+
+@pytest.mark.parametrize(
+    "way", [*WAYS, {"on_chains": False, "bidders": ()}, {"on_chains": True, "commitment": True}], ids=str
+)
+def test_a_parent_keeps_no_room_for_an_empty_store(tmp_path, way):
+    result = cleared(tmp_path, WITH_STORE, ["unit-engine", "battery-shed"], batteries=store_at("lane"), **way)
+    assert_secured(result, [370], [20])
+
+
+@pytest.mark.parametrize("on_chains", [False, True])
+def test_no_level_above_a_street_keeps_room_for_its_empty_store(tmp_path, on_chains):
+    """The cable bears 70 MW. It could not bring the lane's 50 MW and another 40 for the store."""
+    tables = WITH_STORE | {
+        "buses": LANE["buses"] + "\nyard,yard,0",
+        "branches": LINES + "line,north,south,0,0.1,380,380\ncable,south,lane,0,0.1,70,70\ngate,lane,yard,0,0.1,50,50",
+    }
+    keys = {"bidders": ["lane", "yard"], "batteries": store_at("yard")}
+    result = cleared(tmp_path, tables, ["unit-engine", "battery-shed"], on_chains=on_chains, **keys)
+    assert_secured(result, [370], [20])
+
+
+@pytest.mark.parametrize("on_chains", [False, True])
+def test_feeders_at_one_head_get_room_for_the_largest_offer(tmp_path, on_chains):
+    """The engine lies in a second feeder, and a third one has nothing that could fail."""
+    tables = WITH_STORE | {
+        "buses": LANE["buses"] + "\nmill,mill,0\nend,end,1",
+        "branches": NARROW["branches"] + "\nrace,south,mill,0,0.1,50,50\ntail,south,end,0,0.1,50,50",
+        "units": WITH_STORE["units"].replace("engine,lane", "engine,mill"),
+    }
+    keys = {"bidders": ["lane", "mill", "end"], "batteries": store_at("lane")}
+    result = cleared(tmp_path, tables, ["unit-engine", "battery-shed"], on_chains=on_chains, **keys)
+    assert_secured(result, [370], [21])
+
+
+@pytest.mark.parametrize("way", [WAYS[0], WAYS[2], {"on_chains": False, "bidders": ()}], ids=str)
+def test_a_parent_keeps_no_room_for_a_unit_that_the_plan_leaves_off(tmp_path, way):
+    """The engine costs 90, and has a minimum. Hydro makes all of its 380 MW."""
+    tables = LANE | {
+        "units": LANE["units"].replace("engine,lane,0", "engine,lane,10"),
+        "cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90"),
+    }
+    assert_secured(cleared(tmp_path, tables, "unit-engine", commitment=True, **way), [380], [20])
