@@ -62,7 +62,7 @@ class Dispatch:
     feeder_export_w: tuple[int, ...] = ()
     """The export of each bidding feeder at its head."""
     feeder_gap_per_h: float = 0.0
-    """The most that these feeders could have earned in addition, at the prices of their parents."""
+    """The most that these feeders could have earned in addition, plus the value of the room for their losses."""
 
     @property
     def solved_network(self) -> DcNetwork:

@@ -267,3 +267,12 @@ def test_a_parent_keeps_no_room_for_a_unit_that_the_plan_leaves_off(tmp_path, wa
         "cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90"),
     }
     assert_secured(cleared(tmp_path, tables, "unit-engine", commitment=True, **way), [380], [20])
+
+
+@pytest.mark.parametrize("way", WAYS[:2], ids=str)
+@pytest.mark.parametrize("tables", [LANE, NARROW], ids=["room", "line"])
+def test_a_study_bounds_what_the_room_for_a_dear_unit_costs(tmp_path, tables, way):
+    """The engine offers 40 MW at 90. One market keeps no room for it, so hydro at 10 replaces 40 MW at 60."""
+    tables = tables | {"cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90")}
+    result = cleared(tmp_path, tables, "unit-engine", **way)
+    assert result.cost_errors["feeders"] == pytest.approx(40 * (60 - 10), abs=1)
