@@ -27,7 +27,6 @@ from topology.dc import DcNetwork, component_labels, outages_by_name, selected_o
 from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
-    STATED,
     Branch,
     Case,
     Grid,
@@ -35,8 +34,7 @@ from topology.grid import (
     NamedOutage,
     StatedLoss,
     real_bus,
-    resource_name,
-    terminal_site,
+    stated_terminals,
 )
 from topology.pickup import LossesAtHeads, PowerRange
 from topology.terminals import switching_states
@@ -161,8 +159,7 @@ def offered_loss_w(network: DcNetwork, offers: Iterable[tuple[str, int, int, int
 
     Each offer has its resource, the position of its site, its fixed power, and the width of all its steps.
     """
-    stated = (terminal.id for terminal in network.terminals if terminal.kind == STATED)
-    losses_w = [0.0, *(network.shift_flow_w.item(network.branch_ids.index(line)) for line in stated)]
+    losses_w: list[float] = [*network.stated_range_w]
     at_bus: dict[str, list[tuple[str, float, float]]] = {}
     of_resource: dict[str, list[tuple[str, float, float]]] = {}
     outlets = _outlets(network) if network.lost_parts else []
@@ -287,8 +284,8 @@ def _cut_off(lines: Sequence[Branch], outage: NamedOutage, head: str) -> frozens
     return frozenset(compress(buses.tolist(), (before == before[ends[0]]) & (after != after[ends[0]])))
 
 
-def _terminal_ids(head: str) -> tuple[str, str]:
-    return terminal_site(resource_name("feeder-supply:", head)), terminal_site(resource_name("feeder-demand:", head))
+def _terminal_ids(head: str) -> list[str]:
+    return [terminal.id for terminal in stated_terminals(head)]
 
 
 def _rating_mw(line: Branch, values: Values) -> float:

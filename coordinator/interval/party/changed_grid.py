@@ -28,14 +28,18 @@ from topology.dc import (
     DcNetwork,
     Feeder,
     Security,
+    stated_joints,
 )
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, load_site
+from topology.grid import ELECTRICITY, Terminal, load_site, stated_terminals
 from topology.region_files import MOST_ELEMENTS, encode_region
 from topology.regions import Interconnection, RegionGrid
 
 NEW = MOST_ELEMENTS
 """New buses and branches have this position, because no region knows how many the others have added."""
+_TERMINAL_W_PER_RAD = 10**9
+"""Nothing injects at the terminal of a stated loss, so any usual susceptance serves."""
+_NO_LIMITS = Limits(-UNLIMITED_W, UNLIMITED_W, -UNLIMITED_W, UNLIMITED_W)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,10 +135,15 @@ class _Draft:
         self.feeder_branches = branches_of(network.feeders)
         self.ties: dict[str, Limits] = {}
         self.links: dict[str, Limits] = {}
+        self._terminals: list[Terminal] = []
+        """Those of the feeders that were admitted since genesis."""
 
     def apply(self, change: GridChange) -> None:
         """Apply a change, or raise GridError and leave the draft as it is."""
         source = f"change {change.name}"
+        if change.lost_w:
+            self._widen_losses(source, *change.lost_w)
+            return
         carriers, scales, lines, ties = (
             ChainMap({}, self._carriers),
             ChainMap({}, self._scales),
@@ -172,6 +181,25 @@ class _Draft:
         self.feeder_branches = feeder_branches
         self.ties |= ties
         self.links |= dict(change.links)
+
+    def _widen_losses(self, source: str, head: str, least_w: int, most_w: int) -> None:
+        """Let the terminals at a feeder's head lose at least this much (see `topology.feeder_outages`)."""
+        if head not in self._carriers:
+            raise _unknown(source, "", "bus", head, self._carriers)
+        if self._first.network.security is None or not -UNLIMITED_W < least_w <= 0 <= most_w < UNLIMITED_W:
+            raise GridError(source, f"bus {head}", "the region cannot secure these losses", "admit the feeder again")
+        scale = self._scales.setdefault(head, self._first.network.angle_scale(0))
+        for terminal, lost_w in zip(stated_terminals(head), (most_w, least_w), strict=True):
+            if terminal.id not in self.lines:
+                self._terminals.append(terminal)
+                self._carriers[terminal.id] = ELECTRICITY
+                self._scales[terminal.id] = scale
+                model = BranchModel(terminal.id, head, round(_TERMINAL_W_PER_RAD * scale), 0, 0, False)
+                self.lines |= dict.fromkeys(terminal.branches, Line(model, _NO_LIMITS))
+            flow_w = max(self.lines[terminal.id].model.shift_flow_w, lost_w, key=abs)
+            for branch, shift_w in zip(terminal.branches, (flow_w, -flow_w), strict=True):
+                line = self.lines[branch]
+                self.lines[branch] = replace(line, model=replace(line.model, shift_flow_w=shift_w))
 
     def _tie_limits(self, source: str, branch: BranchChange) -> Limits:
         where = f"tie-line {branch.id}"
@@ -263,6 +291,8 @@ class _Draft:
             flow_max_w=limits[1],
             security=None if before.security is None else Security(can_fail, limits[2], limits[3]),
             resistance=None if before.resistance is None else integers(one.resistance for one in models),
+            terminals=(*before.terminals, *self._terminals),
+            joint_outages=(*before.joint_outages, *stated_joints(self._terminals)),
         )
 
 

@@ -92,9 +92,11 @@ class GridChange(Record):
 
     `heads` has new voltages for the heads of feeders, in 2**-48 pu. The hub learns neither of these nor of `reactive`.
     `taps` reports where tap changers stand as the change begins. From there, they move on.
+
+    Only the admission of a feeder fills `lost_w`: its head, and the least and the most that an outage can take there.
     """
 
-    ADDED = 3
+    ADDED = 4
     name: Annotated[str, Size(1, NAME_BYTES_MAX)]
     from_s: Height
     until_s: Height = FOREVER_S
@@ -104,6 +106,7 @@ class GridChange(Record):
     reactive: tuple[ReactiveChange, ...] = ()
     heads: tuple[tuple[Id, Int64], ...] = ()
     taps: TapPositions = ()
+    lost_w: tuple[Id, Int64, Int64] | None = None
 
     def check(self) -> None:
         """Raise DecodeError if the change ends before it begins."""
@@ -112,7 +115,7 @@ class GridChange(Record):
 
     @property
     def changes_lines(self) -> bool:
-        return bool(self.buses or self.branches or self.links)
+        return bool(self.buses or self.branches or self.links or self.lost_w)
 
     @property
     def rewires_feeders(self) -> bool:

@@ -123,8 +123,10 @@ class NewFeeder(Record):
     """The terms on which a region lets a feeder bid at one of its buses.
 
     The feeder's chain begins with these validators. Its account may fall `collateral` micro-units below zero.
+    `lost_w` has the least and the most that its outages can ever take, if it secures any that take power.
     """
 
+    ADDED = 1
     name: RegionName
     head: str
     epoch_length: Height
@@ -132,3 +134,4 @@ class NewFeeder(Record):
     collateral: Height
     withdraws_w: Height = RESOURCE_MAX_W
     injects_w: Height = RESOURCE_MAX_W
+    lost_w: tuple[Int64, Int64] | None = None

@@ -108,6 +108,10 @@ class FeederRequest(Strict):
     """How much the feeder may owe its parent."""
     withdraws_w: _Power = RESOURCE_MAX_W
     injects_w: _Power = RESOURCE_MAX_W
+    lost_w: tuple[Annotated[int, Field(ge=-RESOURCE_MAX_W, le=0)], _Power] | None = None
+    """The least and the most that the outages in its `security` can take from the region. A surplus is negative."""
+
+    _dump = without_unused("lost_w")
 
     @model_validator(mode="before")
     @classmethod
@@ -127,7 +131,7 @@ class FeederRequest(Strict):
         """The change that the parent's validators signal."""
         keys = tuple(map(bytes.fromhex, self.validators))
         limits = self.collateral, self.withdraws_w, self.injects_w
-        return NewFeeder(self.feeder, self.head, self.epoch_length, keys, *limits)
+        return NewFeeder(self.feeder, self.head, self.epoch_length, keys, *limits, self.lost_w)
 
 
 def is_request(path: Path) -> bool:

@@ -300,6 +300,9 @@ def _described(one: GridChange) -> Iterator[str]:
         yield f"  bus {entry.bus}: takes {-entry.fixed_var / W_PER_MW:g} Mvar, and {per_mw:g} for each MW of its loads"
     yield from (f"  head {bus}: {voltage_pu / (1 << PU_BITS):g} pu" for bus, voltage_pu in one.heads)
     yield from (f"  tap of {branch}: begins at position {at / PER_POSITION:g}" for branch, at in one.taps)
+    if one.lost_w:
+        head, least_w, most_w = one.lost_w
+        yield f"  bus {head}: an outage in a feeder can take {least_w / W_PER_MW:g} to {most_w / W_PER_MW:g} MW"
 
 
 def _range(limits: Limits) -> str:

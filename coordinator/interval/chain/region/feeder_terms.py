@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_genesis import read_penalties
 from coordinator.interval.chain.region.books import NAME, RegionIntervals
 from coordinator.interval.chain.region.connections import put_resource
@@ -27,13 +28,16 @@ from coordinator.interval.chain.region.feeder_books import (
 )
 from coordinator.interval.chain.region.routing import return_unconfirmed
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.letters import Departure, NewFeeder
 from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
 from coordinator.ledger.machine.registry import add_participant
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from topology.grid import feeder_resource
+from topology.pickup import PowerRange
 
 FEEDER = "feeder"
 FEEDERS = "feeders"
@@ -46,6 +50,8 @@ def admit_feeder(context: Context, content: bytes) -> None:
     books = RegionIntervals(context)
     terms = NewFeeder.decode(content)
     name = feeder_resource(terms.name)
+    if terms.lost_w:
+        _secure_losses(books, terms.head, terms.lost_w)
     if feeder := feeder_of(books, terms.name):
         _renew(books, feeder, terms)
     elif books.resource(name) is not None:
@@ -53,6 +59,16 @@ def admit_feeder(context: Context, content: bytes) -> None:
     else:
         _open_account(books, terms)
     put_resource(books, name, Resource(terms.head, name, FEEDER_KIND, -terms.withdraws_w, terms.injects_w))
+
+
+def _secure_losses(books: RegionIntervals, head: str, lost_w: PowerRange) -> None:
+    """Add a feeder's losses to the region's grid for good. Each bid narrows them, so they need never shrink."""
+    if not Rule.PICKUP.applies(books.context.view):
+        raise DecodeError("a feeder states no loss before protocol version 10")
+    if all(one.change.lost_w != (head, *lost_w) for one in books.grids.planned()):
+        # A name of its own keeps each such change in the state, where auditors find it.
+        change = GridChange(f"feeder-losses-{books.grids.count + 1}", books.first_open_s, lost_w=(head, *lost_w))
+        books.grids.add(change, books.first_open_s, 0)
 
 
 def _renew(books: RegionIntervals, feeder: Feeder, terms: NewFeeder) -> None:

@@ -157,6 +157,8 @@ def _on_outage(context: Context, content: bytes) -> None:
 def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
+    if change.lost_w or any(one.change.lost_w and one.change.name == change.name for one in books.grids.planned()):
+        raise DecodeError("only the admission of a feeder changes the losses that its outages can cause")
     if change.changes_lines:
         _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s

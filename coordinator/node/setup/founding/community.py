@@ -61,7 +61,8 @@ def top_chain(consortium: Consortium) -> ConsortiumChain:
 
 def check_head(grid: CutGrid, card: ParentCard) -> Iterator[Diagnostic]:
     """Yield a warning about resources at the head. Raises ConfigurationError unless it is the bus of the card."""
-    buses = grid.cut.network.bus_ids
+    network = grid.cut.network
+    buses = network.bus_ids[: network.bus_count - len(network.terminals)]
     if buses != (card.bus,):
         problem = f"region {card.chain} has the buses {some_of(buses)} in your grid"
         raise ConfigurationError(f"intervals.grid: {problem}; give it only the bus {card.bus} of its card")
@@ -83,4 +84,5 @@ def request_of(consortium: Consortium, grid: CutGrid, card: ParentCard, genesis:
         terms=card.terms,
         collateral=top_chain(consortium).limits[card.terms.asset],
         **{key: resource[key] for key in ("withdraws_w", "injects_w") if key in resource},
+        lost_w=grid.cut.network.stated_range_w if grid.cut.network.terminals else None,
     )

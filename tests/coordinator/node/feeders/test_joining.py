@@ -50,9 +50,11 @@ def refusal(*arguments):
 class Story:
     """The utility of the example, in a folder. Use it inside `simulated()`."""
 
-    def __init__(self, folder, **intervals):
+    def __init__(self, folder, tables=(), **intervals):
         self.folder = folder
         shutil.copytree(ROOT / "examples" / "county", folder, dirs_exist_ok=True)
+        for name, text in dict(tables).items():
+            (folder / "grid" / f"{name}.csv").write_text(text)
         terms = yaml.safe_load((folder / "utility.yaml").read_text())
         terms["chains"] = [chain | {"pace": PACE} for chain in terms["chains"]]
         terms["chains"][-1]["epoch_length"] = 10
@@ -175,6 +177,38 @@ def test_a_community_joins_trades_falls_silent_and_leaves(tmp_path):
 
 
 @simulated()
+def test_a_region_keeps_room_for_the_loss_in_a_community_that_joins(tmp_path):
+    """The village exports 1.8 MW. Gas keeps room for its chp, so it makes 13.5 - 0.6 MW, and oil the missing 0.2."""
+    tables = {
+        "units": "id,bus,kind,min_mw,max_mw,pickup_share\ngas,plant,gas,0,13.5,1\nriver,sub,hydro,0,3,\n"
+        "mill,sub,hydro,0,0.1,\noil,sub,oil,0,5,",
+        "cost_polynomials": "unit,c0,c1\ngas,0,50\nriver,0,5\nmill,0,5\noil,0,90",
+    }
+    story = Story(tmp_path, tables, security=["unit-mill"])
+    alpha = tmp_path / "county" / "alpha"
+    for home in (alpha, story.beta):
+        story.serve(home)
+    done("status", story.beta, "--wait")
+    story.connect(alpha)
+    done(*story.card())
+    done(*story.founding(market={"security": ["unit-chp"]}))
+    assert yaml.safe_load(story.request.read_text())["lost_w"] == [0, 600_000]
+    story.serve(story.coop)
+    done("member", "admit", story.beta, story.request)
+    story.connect(story.beta, **{"feeder-village": TIE_METER})
+    story.connect(story.coop)
+    story.live(5)
+    scheduled_mw = {}
+    for home, owner in ((alpha, "alpha"), (story.beta, "beta")):
+        rows = json.loads(done("bills", home, "--owner", owner, "--json"))
+        scheduled_mw |= {row["resource"]: row["scheduled_mw"] for row in rows}
+    assert [scheduled_mw["unit-gas"], scheduled_mw["unit-oil"]] == pytest.approx([12.9, 0.2], abs=1e-4)
+    for home in (story.beta, story.coop):
+        assert "verified in part" in done("report", home)
+    assert "bus sub: an outage in a feeder can take 0 to 0.6 MW" in done("grid", "show", story.beta)
+
+
+@simulated()
 def test_both_sides_refuse_what_does_not_fit(tmp_path):
     story = Story(tmp_path, value_of_lost_load=12000)
     for home in (tmp_path / "county" / "alpha", story.beta):
@@ -215,6 +249,7 @@ def test_both_sides_refuse_what_does_not_fit(tmp_path):
     assert "belongs to another chain" in refusal(*admitting(parent_chain_id="ab" * 32))
     assert "terms.asset: region south has EUR" in refusal(*admitting(terms=request["terms"] | {"asset": "CHF"}))
     assert "has no vote on region south" in refusal("member", "admit", tmp_path / "county" / "alpha", story.request)
+    assert "region south secures no lost unit" in refusal(*admitting(lost_w=[0, 600_000]))
     done(*admitting())
     assert "was admitted with another head or other validators" in refusal(*admitting(validators=["ab" * 32]))
     done("member", "dismiss", story.beta, "village")
