@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -10,7 +10,6 @@ import numpy as np
 from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
-from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve, Scheduled, ScheduledLosses
 from coordinator.interval.statements.shipments import within_int64
@@ -21,9 +20,7 @@ from coordinator.market.offers import MarketRules, StepKind, TabulatedBook, buil
 from coordinator.market.sites import price_at_sites
 from topology.arrays import FloatArray, IntArray, sums_by
 from topology.dc import DcNetwork
-from topology.feeder_outages import losses_at_heads
 from topology.grid import offering_site, terminal_site
-from topology.pickup import LossesAtHeads, PowerRange
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,14 +32,6 @@ class Offered:
     bus: IntArray
     fixed_w: IntArray
     sheddable_w: IntArray
-
-
-def losses_of_feeders(
-    names: Iterable[str], resources: Mapping[str, Resource], stated_w: Mapping[str, PowerRange]
-) -> LossesAtHeads:
-    """Return the losses at the heads of the feeders among these resources, given those in their bids."""
-    feeders = (name for name in names if stated_w and resources[name].kind == FEEDER_KIND)
-    return losses_at_heads((resources[name].bus, stated_w.get(name)) for name in feeders)
 
 
 def offered(

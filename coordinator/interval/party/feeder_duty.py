@@ -18,7 +18,6 @@ from coordinator.interval.chain.region.taps import taps_at_gate
 from coordinator.interval.party.changed_grid import with_feeders
 from coordinator.interval.party.dispatch import (
     Offered,
-    losses_of_feeders,
     offered,
     priced,
     scheduled,
@@ -29,7 +28,7 @@ from coordinator.interval.party.dispatch import (
 from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.patience import HUB_SILENCE
 from coordinator.interval.party.region_duty import Drafts
-from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge, RegionParty
+from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge, RegionParty, losses_of_feeders
 from coordinator.interval.statements.letters import Basis, Instruction, OwnCurve
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledDivision, credit, scheduled_wh
 from coordinator.interval.statements.shipments import within_int64

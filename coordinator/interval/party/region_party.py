@@ -8,17 +8,17 @@ and computes the same messages again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.border_losses import kept_tie_flows_w, with_border_losses
 from coordinator.interval.party.dispatch import (
     known_prices,
-    losses_of_feeders,
     offered,
     priced,
     scheduled,
@@ -57,7 +57,8 @@ from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
-from topology.pickup import NO_LOSSES_AT_HEADS, PowerRange
+from topology.feeder_outages import losses_at_heads
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, PowerRange
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -74,6 +75,14 @@ class RegionKnowledge:
     secret: bytes
     asset: str
     window: PublicationWindow
+
+
+def losses_of_feeders(
+    names: Iterable[str], resources: Mapping[str, Resource], stated_w: Mapping[str, PowerRange]
+) -> LossesAtHeads:
+    """Return the losses at the heads of the feeders among these resources, given those in their bids."""
+    feeders = (name for name in names if stated_w and resources[name].kind == FEEDER_KIND)
+    return losses_at_heads((resources[name].bus, stated_w.get(name)) for name in feeders)
 
 
 class RegionParty:

@@ -38,7 +38,7 @@ from coordinator.interval.chain.region.sites import has_former_sites
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT, UNSETTLED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.party.changed_grid import with_dc_losses
-from coordinator.interval.party.dispatch import losses_of_feeders
+from coordinator.interval.party.region_party import losses_of_feeders
 from coordinator.interval.statements.letters import Letter, OwnCurve
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.responders import PlannedShare, PlannedShares
