@@ -8,11 +8,12 @@ and computes the same messages again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.border_losses import kept_tie_flows_w, with_border_losses
@@ -59,6 +60,8 @@ from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
+from topology.feeder_outages import losses_at_heads
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, PowerRange
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -75,6 +78,14 @@ class RegionKnowledge:
     secret: bytes
     asset: str
     window: PublicationWindow
+
+
+def losses_of_feeders(
+    names: Iterable[str], resources: Mapping[str, Resource], stated_w: Mapping[str, PowerRange]
+) -> LossesAtHeads:
+    """Return the losses at the heads of the feeders among these resources, given those in their bids."""
+    feeders = (name for name in names if stated_w and resources[name].kind == FEEDER_KIND)
+    return losses_at_heads((resources[name].bus, stated_w.get(name)) for name in feeders)
 
 
 class RegionParty:
@@ -121,6 +132,7 @@ class RegionParty:
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
         planned_shares: Sequence[PlannedShare] = (),
+        lost_w: Mapping[str, PowerRange] = NO_LOSSES_AT_HEADS,
         may_rehearse: bool = False,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
@@ -130,7 +142,7 @@ class RegionParty:
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
         `reveals_first` and `last_round`. The first round has losses like `last_losses`. If the region `may_rehearse`,
-        it asks for a round 0 in a market that gains by it.
+        it asks for a round 0 in a market that gains by it. `lost_w` has what the outages of each feeder can take.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -144,7 +156,8 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
-                agent.use_responders(responders_of(known.grid.network.terminals, offers, planned_shares))
+                responders = responders_of(known.grid.network.terminals, offers, planned_shares)
+                agent.use_responders(responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:

@@ -159,3 +159,120 @@ def test_a_consortium_states_the_sizes_in_its_grid(tmp_path):
 def test_a_consortium_needs_the_size_of_a_store_in_a_feeder(tmp_path):
     with pytest.raises(ga.GridAccordError, match="how much power the outage of battery-lane can take"):
         consortium_grid(tmp_path, resources=[{"name": "battery-lane", "bus": "lane", "kind": "battery"}])
+
+
+def cleared(folder, tables, security, *, on_chains, bidders=("lane",), **keys):
+    """Return the result of a study, or of a verified run."""
+    meters = tables["units"].count("\n") + 2 * tables["buses"].count("\n")
+    keys |= {"organizations": 1, "devices": {"meters": meters, "flexible_share": 0}} if on_chains else RIGID
+    is_coupled = keys.pop("coupled", False)
+    market = ga.Study(written(folder / "case", tables), security=security, bid_in_parent=list(bidders), **keys)
+    if not on_chains:
+        return market.simulate(coupled=is_coupled)
+    run = market.run(output=folder / "run", in_process=True)
+    assert run.verified
+    return run
+
+
+SPUR = LANE | {
+    "buses": LANE["buses"] + "\nfarm,lane,0",
+    "branches": LINES + "line,north,south,0,0.1,900,900\ncable,south,lane,0,0.1,50,50\nspur,lane,farm,0,0.1,50,50",
+    "units": UNITS.replace("engine,lane", "engine,farm") + "hydro,north,0,900,1\ndiesel,lane,0,20,",
+    "cost_polynomials": LANE["cost_polynomials"] + "\ndiesel,0,90",
+}
+"""The engine hangs on a spur. Without that, the cable would carry 60 MW. It bears 50, so the diesel makes 10 MW."""
+
+
+@pytest.mark.parametrize(
+    ("stages", "on_chains"), [*((stages, False) for stages in STAGES), (STAGES[0], True), (STAGES[2], True)], ids=str
+)
+def test_a_feeder_secures_its_cable_against_a_part_that_is_cut_off(tmp_path, stages, on_chains):
+    result = cleared(tmp_path, SPUR, "spur", on_chains=on_chains, **stages)
+    assert_secured(result, [350], [0])
+    assert result.dispatch["diesel"].item() == pytest.approx(10, abs=0.01)
+    assert on_chains or result.lmp[["lane", "farm"]].iloc[0].tolist() == pytest.approx([90, 10], abs=0.01)
+
+
+@pytest.mark.parametrize("bidders", [(), ("lane",)], ids=str)
+def test_a_feeder_secures_its_cable_against_demand_that_is_cut_off(tmp_path, bidders):
+    """Without the farm's 30 MW, the cable would carry all of the engine's power. So the engine makes only 50 MW."""
+    tables = SPUR | {
+        "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,340\nlane,lane,0\nfarm,lane,30",
+        "units": UNITS.replace("0,40,", "0,70,") + "hydro,north,0,900,1\ndiesel,lane,0,20,",
+    }
+    result = cleared(tmp_path, tables, "spur", on_chains=False, bidders=bidders)
+    assert_secured(result, [320], [0])
+    assert result.dispatch["engine"].item() == pytest.approx(50, abs=0.01)
+
+
+def test_a_part_that_is_cut_off_takes_its_streets_with_it(tmp_path):
+    """The engine lies in a street behind the spur. Hydro keeps room for its 40 MW, and the diesel makes 10 MW."""
+    tables = SPUR | {
+        "buses": SPUR["buses"] + "\nyard,yard,0",
+        "branches": SPUR["branches"] + "\ngate,farm,yard,0,0.1,50,50",
+        "units": UNITS.replace("engine,lane", "engine,yard") + "hydro,north,0,380,1\ndiesel,lane,0,20,",
+    }
+    assert_secured(cleared(tmp_path, tables, "spur", on_chains=False, bidders=["lane", "yard"]), [340], [10])
+
+
+WITH_STORE = NARROW | {
+    "units": "id,bus,min_mw,max_mw,pickup_share\ngas,south,0,25,\nengine,lane,0,10,\nhydro,north,0,900,1"
+}
+"""The line bears 380 MW, and keeps room for the engine's 10. So gas adds 20 MW. Room for 40 MW would shed 25."""
+WAYS = [{"on_chains": False}, {"on_chains": False, "coupled": True}, {"on_chains": True}]
+
+
+def store_at(bus):
+    return [{"name": "shed", "bus": bus, "power_mw": 40, "energy_mwh": 40, "initial": 0}]
+
+
+@pytest.mark.parametrize(
+    "way", [*WAYS, {"on_chains": False, "bidders": ()}, {"on_chains": True, "commitment": True}], ids=str
+)
+def test_a_parent_keeps_no_room_for_an_empty_store(tmp_path, way):
+    result = cleared(tmp_path, WITH_STORE, ["unit-engine", "battery-shed"], batteries=store_at("lane"), **way)
+    assert_secured(result, [370], [20])
+
+
+@pytest.mark.parametrize("on_chains", [False, True])
+def test_no_level_above_a_street_keeps_room_for_its_empty_store(tmp_path, on_chains):
+    """The cable bears 70 MW. It could not bring the lane's 50 MW and another 40 for the store."""
+    tables = WITH_STORE | {
+        "buses": LANE["buses"] + "\nyard,yard,0",
+        "branches": LINES + "line,north,south,0,0.1,380,380\ncable,south,lane,0,0.1,70,70\ngate,lane,yard,0,0.1,50,50",
+    }
+    keys = {"bidders": ["lane", "yard"], "batteries": store_at("yard")}
+    result = cleared(tmp_path, tables, ["unit-engine", "battery-shed"], on_chains=on_chains, **keys)
+    assert_secured(result, [370], [20])
+
+
+@pytest.mark.parametrize("on_chains", [False, True])
+def test_feeders_at_one_head_get_room_for_the_largest_offer(tmp_path, on_chains):
+    """The engine lies in a second feeder, and a third one has nothing that could fail."""
+    tables = WITH_STORE | {
+        "buses": LANE["buses"] + "\nmill,mill,0\nend,end,1",
+        "branches": NARROW["branches"] + "\nrace,south,mill,0,0.1,50,50\ntail,south,end,0,0.1,50,50",
+        "units": WITH_STORE["units"].replace("engine,lane", "engine,mill"),
+    }
+    keys = {"bidders": ["lane", "mill", "end"], "batteries": store_at("lane")}
+    result = cleared(tmp_path, tables, ["unit-engine", "battery-shed"], on_chains=on_chains, **keys)
+    assert_secured(result, [370], [21])
+
+
+@pytest.mark.parametrize("way", [WAYS[0], WAYS[2], {"on_chains": False, "bidders": ()}], ids=str)
+def test_a_parent_keeps_no_room_for_a_unit_that_the_plan_leaves_off(tmp_path, way):
+    """The engine costs 90, and has a minimum. Hydro makes all of its 380 MW."""
+    tables = LANE | {
+        "units": LANE["units"].replace("engine,lane,0", "engine,lane,10"),
+        "cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90"),
+    }
+    assert_secured(cleared(tmp_path, tables, "unit-engine", commitment=True, **way), [380], [20])
+
+
+@pytest.mark.parametrize("way", WAYS[:2], ids=str)
+@pytest.mark.parametrize("tables", [LANE, NARROW], ids=["room", "line"])
+def test_a_study_bounds_what_the_room_for_a_dear_unit_costs(tmp_path, tables, way):
+    """The engine offers 40 MW at 90. One market keeps no room for it, so hydro at 10 replaces 40 MW at 60."""
+    tables = tables | {"cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90")}
+    result = cleared(tmp_path, tables, "unit-engine", **way)
+    assert result.cost_errors["feeders"] == pytest.approx(40 * (60 - 10), abs=1)
