@@ -18,7 +18,7 @@ import numpy as np
 from gridaccord_base.grouping import grouped
 from gridaccord_base.text import some_of, suggestion
 from topology.arrays import IntArray
-from topology.dc import DcNetwork, splitting_branches
+from topology.dc import DcNetwork, SplitRule, splitting_branches
 from topology.errors import GridError
 from topology.regions import check_feeders
 
@@ -157,6 +157,10 @@ def upper_part(network: DcNetwork, region_of_bus: Sequence[str], feeders: Sequen
     buses = np.flatnonzero(is_upper)
     part = _part(network, network.name, buses, np.flatnonzero(is_upper[network.from_bus] & is_upper[network.to_bus]))
     position = np.cumsum(is_upper) - 1
+    # The demand and the plants of a feeder count at its head.
+    top_bus = np.arange(network.bus_count)
+    for feeder in reversed(feeders) if network.split_rule else ():
+        top_bus[np.equal(region_of_bus, feeder.name)] = top_bus[network.bus_ids.index(feeder.head)]
     upper = replace(
         part.network,
         link_ids=network.link_ids,
@@ -166,6 +170,7 @@ def upper_part(network: DcNetwork, region_of_bus: Sequence[str], feeders: Sequen
         link_min_w=network.link_min_w,
         link_max_w=network.link_max_w,
         shifters=network.shifters,
+        split_rule=network.split_rule and SplitRule.of_parts(network.split_rule, position[top_bus], len(buses)),
     )
     return part._replace(network=upper)
 
@@ -225,6 +230,7 @@ def _part(network: DcNetwork, name: str, buses: IntArray, branches: IntArray, fi
     part = replace(
         part,
         conversions=conversions,
+        split_rule=None,
         sums=tuple(limit for limit in network.sums if lines.intersection(limit.branches)),
         joint_outages=tuple(joint for joint in network.joint_outages if lines.intersection(joint.choices[0])),
     )

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from topology.arrays import BoolArray, IntArray
-from topology.dc import DcNetwork, JointOutage, component_labels, outages_by_name, splitting_lines
+from topology.dc import DcNetwork, JointOutage, SplitRule, component_labels, outages_by_name, splitting_lines
 from topology.grid import Grid, Terminal
 from topology.pickup import stays_supplied
 from topology.units import W_PER_MW
@@ -123,29 +123,18 @@ def _parts_without(graph: Graph | DcNetwork, failing: IntArray) -> IntArray:
     return component_labels(np.delete(graph.from_bus, failing), np.delete(graph.to_bus, failing), nodes)
 
 
-class SplitRule(NamedTuple):
-    """What decides about the outages that split a grid. The first two fields have an entry for each bus.
+def split_rule(grid: Grid, real_bus_count: int) -> SplitRule:
+    """Return the rule for all buses of a grid.
 
-    The part with the highest mean demand stays in operation. Such an outage is secured if the input has `named` it, if
-    a unit or link fails in it, or if it cuts off a plant. Only `units` in `security` makes the failing units plants.
+    Each real bus counts 2 W more, and the first one 3 W. So parts with equal demand differ in every region's view.
     """
-
-    demand_w: tuple[int, ...]
-    has_plant: tuple[bool, ...]
-    named: tuple[str, ...] = ()
-
-    @staticmethod
-    def none(buses: int) -> SplitRule:
-        """Return the rule for buses without demand or plants."""
-        return SplitRule((0,) * buses, (False,) * buses)
-
-    @staticmethod
-    def of(grid: Grid) -> SplitRule:
-        """Return the rule for all buses of a grid."""
-        failing_units = (terminal for terminal in grid.terminals if terminal.can_fail and terminal.kind != "link")
-        plants = {terminal.bus for terminal in failing_units if "units" in grid.security}
-        demand_w = tuple(max(round(demand_mw * W_PER_MW), 0) for demand_mw in grid.usual_demand_mw.values())
-        return SplitRule(demand_w, tuple(bus.id in plants for bus in grid.buses), tuple(sorted(outages_by_name(grid))))
+    failing_units = (terminal for terminal in grid.terminals if terminal.can_fail and terminal.kind != "link")
+    plants = {terminal.bus for terminal in failing_units if "units" in grid.security}
+    demand_w = tuple(
+        max(round(demand_mw * W_PER_MW), 0) + 2 * (place < real_bus_count) + (place == 0)
+        for place, demand_mw in enumerate(grid.usual_demand_mw.values())
+    )
+    return SplitRule(demand_w, tuple(bus.id in plants for bus in grid.buses), tuple(sorted(outages_by_name(grid))))
 
 
 def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
@@ -155,32 +144,37 @@ def with_splitting_outages(grid: Grid, network: DcNetwork) -> DcNetwork:
     """
     if not network.terminals or network.security is None:
         return network
-    terminals = {terminal.id for terminal in network.terminals}
+    return with_splits(replace(network, split_rule=split_rule(grid, network.real_bus_count)), grid.stated_outages)
+
+
+def with_splits(network: DcNetwork, stated: Container[str] = ()) -> DcNetwork:
+    """Return a whole network with the outages that cut off a part, given the branches that it has now."""
+    if network.split_rule is None or network.security is None:
+        return network
     can_fail = network.security.can_fail
-    rule = SplitRule.of(grid)
-    joints = splitting_joints(
-        network, can_fail, network.joint_outages, terminals, rule, network.real_bus_count, grid.stated_outages
-    )
+    joints = splitting_joints(network, can_fail, network.joint_outages, network.terminals, network.split_rule, stated)
     return replace(network, joint_outages=joints)
 
 
 def splitting_joints(
     graph: Graph | DcNetwork,
     can_fail: BoolArray,
-    joints: Sequence[JointOutage],
-    terminals: Container[str],
+    earlier: Sequence[JointOutage],
+    all_terminals: Sequence[Terminal],
     rule: SplitRule,
-    real_bus_count: int,
     stated: Container[str] = (),
 ) -> tuple[JointOutage, ...]:
-    """Return the `joints` with the ends that they cut off, and then the secured outages of single lines that do so.
+    """Return the joint outages with the ends that they cut off, and then the secured lines that do so alone.
 
-    `can_fail` is about the first lines of the graph. Bidding feeders have `stated` the loss of some outages instead.
+    What the `earlier` ones cut off before any switching does not count. `can_fail` is about the first lines of the
+    graph. Bidding feeders have `stated` the loss of some outages instead.
     """
+    joints = [replace(one, cut_off=()) for one in earlier if not (one.cut_off and one.choices == ((one.name,),))]
+    terminals = {terminal.id for terminal in all_terminals}
     named = {*rule.named}
     plants = np.flatnonzero(rule.has_plant)
-    demand_w = np.array(rule.demand_w, dtype=np.float64)
     islands = _parts_without(graph, _NONE)
+    demand_w = np.pad(np.array(rule.demand_w, dtype=np.float64), (0, len(islands) - len(rule.demand_w)))
     is_bridge = splitting_lines(graph.from_bus, graph.to_bus)[: len(can_fail)] & can_fail
     bridges = compress(graph.branch_ids, is_bridge)
     known = {joint.choices for joint in joints}
@@ -188,10 +182,10 @@ def splitting_joints(
 
     def secured(joint: JointOutage) -> JointOutage | None:
         real = tuple(branch for branch in joint.choices[0] if branch not in terminals)
-        if joint.cut_off or not real:
+        if not real:
             return None
         part = _parts_without(graph, JointOutage(joint.name, (real,)).places(graph.branch_ids))
-        is_supplied = stays_supplied(islands, part, demand_w, real_bus_count)
+        is_supplied = stays_supplied(islands, part, demand_w, 0)
         failing = joint.places(graph.branch_ids)
         ends = np.unique([graph.from_bus[failing], graph.to_bus[failing]])
         cut_off = tuple(graph.bus_ids[bus] for bus in ends[~is_supplied[ends]].tolist())

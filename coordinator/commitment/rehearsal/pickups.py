@@ -68,9 +68,9 @@ def disclosed_pickups(
 
 def _lost_sites(rehearsed: Rehearsed) -> Iterator[_Outage]:
     """Yield each outage once for each island from which it takes power."""
-    network = rehearsed.grid.network
+    network = rehearsed.public.with_splits(rehearsed.grid)
     terminals = {terminal.id for terminal in network.terminals}
-    shared = rehearsed.public.interconnection.shared_outages
+    shared = rehearsed.public.shared_outages
     island_of_bus = rehearsed.island_of_bus
     is_inner_end = np.isin(network.bus_ids, _ends_of_inner_links(rehearsed))
     for joint in (*network.joint_outages, *shared):
@@ -78,11 +78,7 @@ def _lost_sites(rehearsed: Rehearsed) -> Iterator[_Outage]:
         if joint in shared:
             is_lost |= _behind_ties(rehearsed, joint.name)
         elif joint.cut_off:
-            is_cut_off = cut_off_buses(network, joint)
-            failing = joint.places(network.branch_ids)
-            # After switching, another line may keep the part supplied.
-            if (is_cut_off[network.from_bus[failing]] != is_cut_off[network.to_bus[failing]]).any():
-                is_lost |= is_cut_off
+            is_lost |= cut_off_buses(network, joint)
         name = joint.name if joint in shared or rehearsed.grid.joined else ""
         branches = [branch for branch in joint.choices[0] if joint in shared or branch in network.branch_ids]
         # As in `OutageLimits`, a joint outage of one branch names it twice.

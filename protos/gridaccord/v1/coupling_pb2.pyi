@@ -41,7 +41,7 @@ class Scope(_message.Message):
     def __init__(self, carrier: _Optional[str] = ..., asset: _Optional[str] = ..., topology_id: _Optional[bytes] = ..., region: _Optional[int] = ...) -> None: ...
 
 class BoundaryEquivalent(_message.Message):
-    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine", "states_rows")
+    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine", "states_rows", "mean_demand_w", "has_plant")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,8 @@ class BoundaryEquivalent(_message.Message):
     LOSS_BUS_FIELD_NUMBER: _ClassVar[int]
     SUM_ROW_FINE_FIELD_NUMBER: _ClassVar[int]
     STATES_ROWS_FIELD_NUMBER: _ClassVar[int]
+    MEAN_DEMAND_W_FIELD_NUMBER: _ClassVar[int]
+    HAS_PLANT_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     boundary_bus: _containers.RepeatedScalarFieldContainer[str]
     internal_component: _containers.RepeatedScalarFieldContainer[int]
@@ -62,7 +64,9 @@ class BoundaryEquivalent(_message.Message):
     loss_bus: _containers.RepeatedScalarFieldContainer[int]
     sum_row_fine: _containers.RepeatedScalarFieldContainer[int]
     states_rows: bool
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ..., states_rows: _Optional[bool] = ...) -> None: ...
+    mean_demand_w: _containers.RepeatedScalarFieldContainer[int]
+    has_plant: _containers.RepeatedScalarFieldContainer[bool]
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ..., states_rows: _Optional[bool] = ..., mean_demand_w: _Optional[_Iterable[int]] = ..., has_plant: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class LinkEnd(_message.Message):
     __slots__ = ("link", "bus", "internal_component", "delivers")

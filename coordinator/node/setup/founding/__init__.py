@@ -8,7 +8,6 @@ terms        the consortium file, and the terms that all members share
 parts        the public and the private part of a region
 differences  names the places at which two members' files differ
 running      describes a consortium that runs already, and checks new terms against it
-splits       finds the secured outages that split the grid of separate parts
 joining      joins the public parts into one interconnection
 outlines     the public facts with which a hub registers a region
 first_files  the files that a member needs for a new seat

@@ -35,7 +35,6 @@ from coordinator.node.setup.founding.joining import fitted_grid, join_grids
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
 from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
 from coordinator.node.setup.founding.running import Running
-from coordinator.node.setup.founding.splits import with_split_lines
 from coordinator.node.setup.founding.terms import Consortium, ConsortiumChain
 from coordinator.node.setup.home import GROUPS, INTERCONNECTION, ChainSettings, NodeSettings
 from coordinator.node.setup.interval_files import encode_groups
@@ -147,9 +146,6 @@ class Documents:
             own = self._private[public.region].market if public.region in self._private else None
             if own is not None and self.market is not None:
                 grid = fitted_grid(own.grid, public, self.market.interconnection)
-                if rule := self._private[public.region].split_rule:
-                    joined = PublicNetwork(self.market.interconnection, self.market.equivalents)
-                    grid = with_split_lines(grid, rule, joined, self.charter.grids)
                 found[public.region] = replace(own, grid=grid)
         for name in self._terms.parents:
             if name in self._private and (own := self._private[name].market):

@@ -19,7 +19,6 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from operator import not_
 from pathlib import Path
 from typing import Any
 
@@ -60,7 +59,6 @@ from gridaccord_base.stamps import Format, FormatError
 from gridaccord_base.text import suggestion
 from topology.errors import GridError
 from topology.grid import Case
-from topology.lost_infeed import SplitRule
 from topology.region_files import decode_region, encode_region
 
 OWN_PART = "founding/own.part"
@@ -116,7 +114,6 @@ class _Private(Strict):
     books: RegionBooks
     salt: Hex
     market: _Market | None
-    split_rule: SplitRule | None = Field(None, exclude_if=not_)
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,9 +294,7 @@ def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
     if own is not None:
         grid = encode_region(own.grid).decode()
         market = _Market(grid=grid, secret=own.secret.hex(), resources=own.resources, contracts=own.contracts)
-    content = _Private(
-        books=part.private.books, salt=part.private.salt, market=market, split_rule=part.private.split_rule
-    )
+    content = _Private(books=part.private.books, salt=part.private.salt, market=market)
     plain = content.model_dump_json().encode()
     key = runtime().random.randbytes(SecretBox.KEY_SIZE)
     keys = {}
@@ -331,7 +326,7 @@ def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> Priva
         return PrivatePart(found.books, found.salt, None)
     grid = decode_region(own.grid.encode(), f"the private part of region {region}")
     market = OwnMarket(grid, bytes.fromhex(own.secret), own.resources, own.contracts, [])
-    return PrivatePart(found.books, found.salt, market, found.split_rule)
+    return PrivatePart(found.books, found.salt, market)
 
 
 def _rehearse(part: Part, regions: Mapping[str, RegionPart]) -> None:

@@ -13,7 +13,6 @@ import numpy as np
 
 from coordinator.market.coupling.wire import integers, parse
 from coordinator.node.setup.founding.parts import Joint, Link, PublicGrid, TieLine
-from coordinator.node.setup.founding.splits import with_split_ties
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import UNLIMITED_W, FlowSum, JointOutage, Security
@@ -71,9 +70,10 @@ def join_grids(grids: Sequence[PublicGrid]) -> tuple[Interconnection, tuple[byte
         joint_outages=_joined_outages(grids),
         shared_outages=_agreed_shared_outages(grids, messages),
         shared_terminals=tuple(dict.fromkeys(terminal for grid in grids for terminal in grid.shared_terminals)),
+        named_outages=tuple(sorted({name for grid in grids for name in grid.named_outages})),
     )
     equivalents = tuple(_renumbered(message, grid, whole) for message, grid in zip(messages, grids, strict=True))
-    return with_split_ties(whole, equivalents, grids), equivalents
+    return whole, equivalents
 
 
 def _agreed[JointT: Joint](kind: str, described: Mapping[str, Sequence[JointT]]) -> list[JointT]:

@@ -21,7 +21,6 @@ from pydantic import Field
 from coordinator.interval.connections.limits import check_limitable
 from coordinator.node.setup.first_approvers import ApproverChoice
 from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, public_grid
-from coordinator.node.setup.founding.splits import public_rule
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
 from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import (
@@ -52,8 +51,8 @@ from topology.codes import UNUSED_RECORD
 from topology.composites import BACK
 from topology.dc import DcNetwork, JointOutage
 from topology.grid import Case, Grid
-from topology.lost_infeed import SplitRule
-from topology.regions import RegionGrid, cut_network, regions_by_area, regions_from_file
+from topology.lost_infeed import split_rule
+from topology.regions import cut_network, regions_by_area, regions_from_file
 
 _GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")
 
@@ -125,6 +124,11 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
         network = _network(case.grid, settings, own, region_of_bus)
     check_stated_shares(network, STATE_SHARES)
     is_split_later = bool(others) and network.security is not None
+    # Its line may cut off a plant of another region. A region that secures only branches keeps its demand to itself.
+    if is_split_later and (case.grid.terminals or settings.security != "n-1"):
+        rule = split_rule(case.grid, network.real_bus_count)
+        named = tuple(own.rename_branches.get(name, name) for name in rule.named)
+        network = replace(network, split_rule=rule._replace(named=named))
     cut = cut_network(_without_splits(network, own) if is_split_later else network, region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]
     if settings.connection_limits and grid.network.feeders:
@@ -134,15 +138,11 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     check_contracts(own.contracts, resources)
     market = own_market(settings, grid, secret, resources)
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
-    rule = _own_rule(case.grid, grid, own) if is_split_later else None
-    # A region that secures only branches keeps its demand to itself.
-    if rule and (case.grid.terminals or settings.security != "n-1"):
-        public = public.model_copy(update={"split_rule": public_rule(grid, rule, cut.interconnection)})
     problem = "[unit or load is|units or loads are] outside this region, so [it is|they are] left out"
     unused = [UNUSED_RECORD.counted(problem, foreign)] if foreign else []
     warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
-    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market, rule), tuple(warnings), trial, case)
+    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)
 
 
 def _without_splits(network: DcNetwork, own: RegionFile) -> DcNetwork:
@@ -153,13 +153,6 @@ def _without_splits(network: DcNetwork, own: RegionFile) -> DcNetwork:
 
     joints = (joint for joint in network.joint_outages if not is_bridge(joint))
     return replace(network, joint_outages=tuple(replace(joint, cut_off=()) for joint in joints))
-
-
-def _own_rule(grid: Grid, region: RegionGrid, own: RegionFile) -> SplitRule:
-    rule = SplitRule.of(grid)
-    buses = region.buses.tolist()
-    named = tuple(own.rename_branches.get(name, name) for name in rule.named)
-    return SplitRule(tuple(rule.demand_w[bus] for bus in buses), tuple(rule.has_plant[bus] for bus in buses), named)
 
 
 def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:

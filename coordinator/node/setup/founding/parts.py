@@ -20,7 +20,6 @@ from gridaccord_base.settings import Strict
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import FlowSum, JointOutage
 from topology.grid import ELECTRICITY, Terminal
-from topology.lost_infeed import SplitRule
 from topology.regions import Interconnection
 
 Hex = Annotated[str, Field(pattern="^([0-9a-f]{2})*$")]
@@ -75,7 +74,7 @@ class PublicGrid(Strict):
     joint_outages: tuple[JointOutage, ...]
     shared_outages: tuple[JointOutage, ...] = Field((), exclude_if=not_)
     shared_terminals: tuple[Terminal, ...] = Field((), exclude_if=not_)
-    split_rule: SplitRule | None = Field(default=None, exclude_if=not_)
+    named_outages: tuple[str, ...] = Field((), exclude_if=not_)
     """A part without these has the bytes of earlier releases, and so the same digest."""
 
 
@@ -87,8 +86,6 @@ class PrivatePart:
     salt: str
     """Proofs show a hash of the genesis document. Without the salt, others could check a guess of its content."""
     market: OwnMarket | None
-    split_rule: SplitRule | None = None
-    """Only a region that has prepared its own part has one (see `splits`)."""
 
 
 def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> PublicGrid:
@@ -107,6 +104,7 @@ def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> Publi
         joint_outages=whole.joint_outages,
         shared_outages=whole.shared_outages,
         shared_terminals=whole.shared_terminals,
+        named_outages=whole.named_outages,
     )
 
 
@@ -120,8 +118,8 @@ def departed_grid(region: str, asset: str, like: PublicGrid) -> PublicGrid:
         topology_root=MerkleTree(()).root,
         loss_bus=[0] if like.has_losses else [],
     )
-    lists = "ties", "links", "sums", "joint_outages", "shared_outages", "shared_terminals"
-    empty = {"split_rule": None, **dict.fromkeys(lists, ())}
+    lists = "ties", "links", "sums", "joint_outages", "shared_outages", "shared_terminals", "named_outages"
+    empty = dict.fromkeys(lists, ())
     return like.model_copy(update={"region": region, "equivalent": equivalent.SerializeToString().hex(), **empty})
 
 

@@ -58,6 +58,7 @@ from topology.ac.feeder_rows import ROUNDING_W
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors, Security
 from topology.grid import offering_site
+from topology.lost_infeed import with_splits
 from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6
@@ -595,7 +596,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     closed = np.delete(np.arange(network.branch_count), opened)
     return Part(
         name="coupled regions",
-        network=seen.without_branches(opened),
+        network=with_splits(seen.without_branches(opened)) if opened.size else seen,
         buses=np.arange(network.bus_count),
         branches=closed,
         regions=regions,

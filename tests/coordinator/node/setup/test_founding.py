@@ -11,6 +11,7 @@ import pytest
 
 from coordinator.escrow.ledger.registration import registration_of
 from coordinator.ledger.storage.keys import load_key
+from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.founding import exchange, folders
 from coordinator.node.setup.founding.documents import Documents
 from coordinator.node.setup.founding.outlines import read_outlines
@@ -209,8 +210,9 @@ def test_separate_parts_find_the_outages_that_split_the_joined_grid(founding, de
     for region, owner in OWNERS.items():
         documents = Documents(*exchange.read_parts(founding.folder / owner, founding.parts))
         expected = read_region(joined / owner / f"chains/{region}/grid.json").network
-        assert {*documents.own_markets[region].grid.network.joint_outages} == {*expected.joint_outages}
-    shared = documents.market.interconnection.shared_outages
+        public = PublicNetwork(documents.market.interconnection, documents.market.equivalents)
+        assert {*public.with_splits(documents.own_markets[region].grid).joint_outages} == {*expected.joint_outages}
+    shared = public.shared_outages
     assert {*shared} == {*interconnection(joined).shared_outages}
     cut_off = {outage.name: outage.cut_off for outage in shared}
     assert cut_off["north-south"] == ("north-out" if demand_mw == 1 else "south-in",)

@@ -97,6 +97,30 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
+@pytest.mark.heavy(keep=["tie-selected", "cable-named"])
+@pytest.mark.parametrize("how", ["named", "selected"])
+@pytest.mark.parametrize("line", ["tie", "valley", "cable"])
+def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_path, line, how):
+    """Each line has a twin. While one twin is switched off, the import is again at most the 400 MW of gas.
+
+    Hydro consists of six blocks without a share, so their own outages need less room than that.
+    """
+    twins = "".join(f"\nsecond-{row}" for row in EXPORT["branches"].splitlines()[1:])
+    blocks = [f"hydro{number}" for number in range(6)]
+    case = EXPORT | hours(3, ("demand:south", 500))
+    case["branches"] += twins
+    case["units"] = case["units"].replace("hydro,dam,0,900,3", "\n".join(f"{one},dam,0,100,0" for one in blocks))
+    case["cost_polynomials"] = case["cost_polynomials"].replace("hydro,0,10", ",0,10\n".join(blocks) + ",0,10")
+    fault = {"kind": "line_outage", "region": "coast" if line == "cable" else "hills", "line": f"second-{line}"}
+    security = [line] if how == "named" else ["n-1", "units"]
+    result = run(
+        tmp_path, case, security=security, faults=[fault | {"interval": 1}], devices={"meters": 12, "flexible_share": 0}
+    )
+    assert result.dispatch["oil"].tolist() == pytest.approx([0, 100, 0], abs=1e-3)
+    assert result.prices["south"].tolist() == pytest.approx([10, 80, 10], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
 def test_units_in_two_regions_fail_together(tmp_path):
     """Gas can replace 200 MW of coal and wind together. Wind makes 120 MW, coal 80, and oil the other 100."""
     case = RING | {
