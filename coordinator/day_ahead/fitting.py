@@ -21,7 +21,7 @@ from coordinator.day_ahead.calls import note_standby
 from coordinator.day_ahead.feeder_days import report_failures
 from coordinator.day_ahead.pooling import contribute_at_gate_before_v10
 from coordinator.day_ahead.reserve import hold_reserve
-from coordinator.day_ahead.settling import note_refunds, note_sold_losses, state_reserve
+from coordinator.day_ahead.settling import note_refunds, note_sold_power, state_reserve
 from coordinator.day_ahead.shares import note_shares
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import OFFER_KEY
@@ -56,7 +56,7 @@ def fit_offers(context: Context) -> None:
     report_failures(context, planned, gate, given)
     note_refunds(region, planned, gate)
     state_reserve(region, planned, gate)
-    note_sold_losses(region, planned, gate)
+    note_sold_power(region, planned, gate)
     note_shares(context, planned, gate)
     contribute_at_gate_before_v10(region, planned, gate)
     if region.is_suspended(gate):

@@ -20,11 +20,12 @@ from coordinator.commitment.model import SECONDS_PER_HOUR
 from coordinator.commitment.pricing.availability import missing_reserve_in_v5_w, missing_reserve_w
 from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.pricing.settlement import Payment, payments, reserve_bill_micro, reserve_refunds_micro
+from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.day_ahead.reserve import declared_w, offered_ranges
 from coordinator.day_ahead.reserve_charges import ReserveCharges
 from coordinator.interval.chain.region import RegionIntervals, pay
-from coordinator.interval.chain.region.books import REFUNDS_KEY
+from coordinator.interval.chain.region.books import REFUNDS_KEY, SOLD_POWER_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
 from coordinator.interval.chain.region.demand import feeder_demands, is_demand
 from coordinator.interval.chain.region.feeder_books import feeder_mail, feeder_with_account, parent_mail, parent_of
@@ -34,7 +35,7 @@ from coordinator.interval.chain.region.recovery import expect_payment
 from coordinator.interval.chain.region.sheet_books import is_on_sheet
 from coordinator.interval.chain.region.sites import electric_demand_w, has_carriers
 from coordinator.interval.statements.pools import Contribution, Pool, PoolPart, StatedReserve
-from coordinator.interval.statements.positions import REFUND_MAX_MICRO, ForPositions, Refunds
+from coordinator.interval.statements.positions import REFUND_MAX_MICRO, ForPositions, Refunds, SoldPositions
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.shipments import Cargo, Shipment, within_int64
 from coordinator.interval.statements.topics import Interval
@@ -109,13 +110,18 @@ def state_reserve(region: RegionIntervals, planned: DayPlan, interval: Interval)
         mail.ship(Shipment(Cargo.RESERVE, mail.blank.feeder, "reserve", 0, interval, contribution=sums))
 
 
-def note_sold_losses(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
-    """Store the losses of an interval's positions, so that its schedule can state the surplus of both stages."""
-    if planned.priced and planned.sharing and planned.sharing.losses and not planned.expects_trade:
-        terms = planned.priced.terms
-        losses = planned.sharing.losses.only((gate.start_s - planned.day.start_s) // terms.duration_s)
-        sold = SoldInterval(gate, losses, terms.digest if len(terms.regions) > 1 else None)
-        region.records.put(SOLD_LOSSES_KEY, sold.encode())
+def note_sold_power(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
+    """Store the power and the losses of an interval's positions. Its schedule needs them for room and surplus."""
+    if planned.priced is None or planned.expects_trade:
+        return
+    terms = planned.priced.terms
+    number = (gate.start_s - planned.day.start_s) // terms.duration_s
+    digest = terms.digest if len(terms.regions) > 1 else None
+    if planned.sharing and planned.sharing.losses:
+        region.records.put(SOLD_LOSSES_KEY, SoldInterval(gate, planned.sharing.losses.only(number), digest).encode())
+    if Rule.PICKUP.applies(region.context.view):
+        power = SoldPower.of(planned.assets, planned.plan, planned.priced, planned.sharing, number)
+        region.records.put(SOLD_POWER_KEY, SoldPositions(gate, power, digest).encode())
 
 
 def scheduled_in_feeders_wh(region: RegionIntervals, interval: Interval) -> dict[str, int]:
@@ -184,7 +190,6 @@ def _payments(
         missing_w,
         charges_micro,
         stopped={name for name, one in scheduled.items() if not (one.available_w or one.power_w)},
-        real_time_room_micro={name: one.room_micro for name, one in scheduled.items()},
     )
     if sales := planned.priced.book.feeders:
         payers = reserve_charges(region, planned, interval, feeders_wh)

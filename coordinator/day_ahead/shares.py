@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from coordinator.commitment.pricing.sold_power import sold_ranges_w
 from coordinator.day_ahead.books import SHARES_EVENT, DayAhead, DayPlan
 from coordinator.day_ahead.reserve import declared_w
 from coordinator.interval.chain.region import RegionIntervals
@@ -42,12 +43,8 @@ def planned_shares(planned: DayPlan, start_s: int, most_w: dict[str, int]) -> tu
 
 def sold_responders(terminals: Iterable[Terminal], planned: DayPlan, number: int) -> tuple[Responder, ...]:
     """Return the responders with which the day-ahead market has cleared an interval: the running units, and bids."""
-    outputs = {bid.name: bid.output(number) for bid in planned.models.bids}
-    for unit, plan in zip(planned.assets.units, planned.plan.units, strict=True):
-        if plan.on[number] and (output := unit.output(number)):
-            outputs[unit.name] = output
     awarded = {terminal_site(name): shares[number] for name, shares in planned.shares}
-    ranges_w = {terminal_site(name): (output.min_w, output.max_w) for name, output in outputs.items()}
+    ranges_w = sold_ranges_w(planned.assets, planned.plan, planned.models.bids, number)
     return running_responders(shares_in_force(terminals, awarded), ranges_w, {})
 
 

@@ -52,6 +52,8 @@ FEW_LINES = 500
 _KEPT_ENTRIES = 1 << 25
 """The factors of joint outages are kept up to 256 MB."""
 _WHOLE = 1 << FACTOR_BITS
+AFTER_OUTAGE = "/outage/"
+"""In the public name of a limit, this stands between its line and the failing ones."""
 ROOM = "room"
 """The kind under which results show the limit of a responder."""
 
@@ -140,6 +142,15 @@ class OutageLimits(Limits):
     def is_room(self) -> BoolArray:
         """True for each limit on the room of a responder."""
         return np.asarray(self.weight != _WHOLE)
+
+    @property
+    def is_priced_room(self) -> BoolArray:
+        return np.asarray(self.is_room & (self.shadow_price != 0))
+
+    @property
+    def failing_for_room(self) -> list[int]:
+        """The lines after whose outage the room of a responder has a price, in ascending order."""
+        return sorted({line for row in np.flatnonzero(self.is_priced_room).tolist() for line in self.failing(row)})
 
     def is_room_too_dear(self, rules: MarketRules) -> bool:
         """Return whether the room of one responder has a price above half the value of lost load.
@@ -599,5 +610,5 @@ def public_name(network: DcNetwork, limits: Limits | None, row: int) -> str:
         return f"branch/{network.branch_ids[row]}"
     if isinstance(limits, OutageLimits):
         failing = "+".join(network.branch_ids[line] for line in limits.failing(row))
-        return f"{public_name(network, None, limits.line[row])}/outage/{failing}"
+        return f"{public_name(network, None, limits.line[row])}{AFTER_OUTAGE}{failing}"
     return limits.name(row, network)[1]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import replace
@@ -16,6 +17,7 @@ from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
+from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.reserve_charges import ReserveCharges
 from coordinator.day_ahead.uplift import carrier_prices, day_lines, product_values, uplift_parts, with_transfers
@@ -63,6 +65,8 @@ class Sold(NamedTuple):
     side_payment: FloatArray
     switching_cost: FloatArray
     sales: Sales | None = None
+    flow_w: FloatArray | None = None
+    """The sold flow on each branch, if the room of a responder has a price in real time."""
 
     @property
     def payment(self) -> FloatArray:
@@ -515,6 +519,21 @@ class DayAccounts:
         self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts, instructions))
         pooled = self._by_region(pooled_micro) * day.scale
         return due._replace(uplift=uplift, pooled_uplift=pooled)
+
+    def sold_power(self, timed: MarketInterval) -> SoldPower | None:
+        """Return the power that all regions have sold a day ahead, if the interval has day-ahead prices."""
+        day = next((day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s), None)
+        if day is None or not day.priced:
+            return None
+        period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
+        site_w = Counter[str]()
+        highest_w: list[tuple[str, int]] = []
+        for region, priced in day.priced.items():
+            planned = day.stage.planned[region]
+            own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, period)
+            site_w.update(dict(own.site_w))
+            highest_w += own.highest_w
+        return replace(own, site_w=tuple(site_w.items()), highest_w=tuple(highest_w))
 
     def _sold_losses(self, day: PlannedDay, timed: MarketInterval) -> dict[str, SoldLosses]:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s

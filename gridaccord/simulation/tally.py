@@ -140,7 +140,7 @@ class Tally:
         if "side_payment" in optional or "loss_refund" in optional:
             for row, outcome in enumerate(outcomes):
                 optional["transfers"][row] += outcome.pooled + outcome.pooled_uplift
-        if sold := [(outcome.cleared, outcome.sold.sales, outcome.sold.prices) for outcome in outcomes if outcome.sold]:
+        if sold := [(outcome.cleared, outcome.sold) for outcome in outcomes if outcome.sold]:
             optional["transfers"] += np.array([self._transfers.for_positions(*stages) for stages in sold]) * hours
         return Tables(
             self.resources,

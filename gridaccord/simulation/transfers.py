@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from types import MappingProxyType
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import numpy as np
 
 from coordinator.commitment.pricing.result import Border
-from coordinator.interval.statements.positions import Sales, for_flows
+from coordinator.commitment.pricing.sold_power import SoldPower
+from coordinator.interval.statements.positions import for_flows
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.commitment import Sold
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import nodal
 from gridaccord.simulation.setting import Setting
@@ -89,7 +90,7 @@ class Transfers:
         of_regions = summed_by_group(by_rule, resources.region, len(resources.regions))
         return _balanced(np.where(_is_pooled(by_rule)[:, None], of_regions, per_h * hours))
 
-    def _for_room_per_h(self, cleared: Dispatch, sold_w: Mapping[str, int] = MappingProxyType({})) -> FloatArray:
+    def _for_room_per_h(self, cleared: Dispatch, sold_w: FloatArray | None = None) -> FloatArray:
         """Return what each region receives because the rent of room moves from failing lines to the responders.
 
         The flows in `sold_w` replace those of the dispatch.
@@ -98,9 +99,8 @@ class Transfers:
         network = cleared.solved_network
         for limit in cleared.room:
             lines = [network.branch_ids.index(branch) for branch, _ in limit.terms]
-            terms = zip(limit.terms, cleared.flow_w[lines], strict=True)
-            parts_w = [factor * sold_w.get(branch, flow_w) for (branch, factor), flow_w in terms]
-            rents = np.array([parts_w]) * limit.shadow_price_per_mwh / W_PER_MW
+            parts_w = (cleared.flow_w if sold_w is None else sold_w)[lines] * [factor for _, factor in limit.terms]
+            rents = parts_w[None] * limit.shadow_price_per_mwh / W_PER_MW
             received -= self._in_halves(rents, [ends[lines] for ends in self._owning_ends(network)])[0]
             received[self._region_of_bus[network.from_bus[lines[0]]]] += rents.sum()
         return received
@@ -160,12 +160,13 @@ class Transfers:
         """Yield each region with the shadow price that its rows for losses put on each line."""
         return enumerate(losses.line_price(len(cleared.flow_w)) for losses in cleared.regional_losses)
 
-    def for_positions(self, cleared: Dispatch, sales: Sales | None, prices: FloatArray) -> list[float]:
-        """Return what each region receives per hour for the day-ahead market with these `prices`, as on the chains."""
+    def for_positions(self, cleared: Dispatch, sold: Sold) -> list[float]:
+        """Return what each region receives per hour for the day-ahead market, as on the chains."""
+        sales = sold.sales
         if sales is None or sales.flows is None:
             return [0.0] * len(self._resources.regions)
         crossings = [*self._crossings(sales.flows, cleared, cleared.lmp)]
-        room_per_h = self._for_room_per_h(cleared, dict(sales.flows.failing_w))
+        room_per_h = self._for_room_per_h(cleared, sold.flow_w)
         room = zip(self._resources.regions, room_per_h.tolist(), strict=True)
         due = for_flows(sales, crossings, SECONDS_PER_HOUR, {name: round(per_h * MICRO) for name, per_h in room})
         amounts = {name: own.amount / MICRO for name, own in due.items()}
@@ -176,7 +177,7 @@ class Transfers:
             if feeder.name in amounts:
                 signs = {(feeder.name, feeder.parent): 1, (feeder.parent, feeder.name): -1}
                 export_mw = sum(signs.get(one.regions, 0) * one.flow_w for one in crossings) / W_PER_MW
-                more = export_mw * (prices[head] - cleared.lmp[head]) - worth[feeder.name] / MICRO / W_PER_MW
+                more = export_mw * (sold.prices[head] - cleared.lmp[head]) - worth[feeder.name] / MICRO / W_PER_MW
                 amounts[feeder.name] += more
                 amounts[feeder.parent] -= more
                 worth[feeder.parent] += worth[feeder.name]
@@ -212,6 +213,16 @@ class Transfers:
 
     def _in_halves(self, amounts: FloatArray, ends: Sequence[IntArray]) -> FloatArray:
         return (self._at_buses(amounts, ends[0]) + self._at_buses(amounts, ends[1])) / 2
+
+
+def sold_flows_w(sold: SoldPower, network: DcNetwork) -> FloatArray:
+    """Return the flow that the positions of all regions cause on each branch."""
+    sides = (network.link_from, -1), (network.link_to, 1)
+    ends = (
+        (link, bus, sign) for buses, sign in sides for link, bus in zip(network.link_ids, buses.tolist(), strict=True)
+    )
+    injection_w = sold.injection_w(network, ends) + network.shift_injection_w
+    return np.asarray(network.transfer.flows(injection_w[:, None])[:, 0] + network.shift_flow_w)
 
 
 def _at_mean_prices(crossings: Iterable[Crossing]) -> Counter[str]:

@@ -11,6 +11,7 @@ awards       keeps reserve free in real time until the market calls it
 availability  the reserve that holders could not deliver in real time
 settlement   the payments that follow
 sharing      what a plan says about the charges that its regions share
+sold_power   the power of the positions, against which real time settles the room of responders
 closed_links  the directions that links with losses may not use
 solving      finds the optimum for all regions
 step         a region's part in the last round of the stage

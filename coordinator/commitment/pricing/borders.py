@@ -164,14 +164,13 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
         return "" if gate.owner == TIE else rehearsed.public.interconnection.region_names[gate.owner]
 
     received = Counter[str]()
-    revealed: list[tuple[float, str, int]] = []
     for terminal, row in terms.room_rows(number):
         price = cleared.row_prices[row]
         gates = known.gates_of(number, network.rows[row].name)
-        lines = {gate.branch: (region_of(gate), weight) for gate, weight in gates if weight}
-        responding, _ = lines.pop(terminal, ("", 0))
+        lines = {gate.branch: region_of(gate) for gate, weight in gates if weight}
+        responding = lines.pop(terminal, "")
         parts_w = {region: part[number].row_w[row] for region, part in zip(terms.regions, terms.parts, strict=True)}
-        failing_links = [region for line, (region, _) in lines.items() if line in link_ends and region in parts_w]
+        failing_links = [region for line, region in lines.items() if line in link_ends and region in parts_w]
         if responding not in parts_w or (failing_links and not price):
             continue
         if failing_links:
@@ -179,14 +178,8 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
         for region, part_w in parts_w.items():
             received[region] += price * part_w
             received[responding] -= price * part_w
-        owners = [responding, *(region for region, _ in lines.values())]
-        for line, (region, weight) in lines.items():
-            if owners.count(region) == 1 and region in parts_w:
-                revealed.append((abs(weight), line, round(parts_w[region] / weight)))
-    # Parts are whole watts, so the largest weight reveals a flow best.
-    failing_w = {line: flow_w for _, line, flow_w in sorted(revealed)}
     room = tuple((region, received[region]) for region in terms.regions if received[region])
-    return replace(border, room=room, failing_w=tuple(sorted(failing_w.items())))
+    return replace(border, room=room)
 
 
 class _Interval:

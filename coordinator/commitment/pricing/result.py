@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
@@ -13,10 +12,8 @@ from coordinator.commitment.model import ALL_USED, INTERVALS_MAX, Output, Plan, 
 from coordinator.commitment.reserves import Reserves
 from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record, Size, Uint32
 from coordinator.market.fixed_point import divide_half_even
-from topology.grid import TERMINAL
 
 Numbers = tuple[Int64, ...]
-_ROOM_ROW = re.compile(f"branch/(.+?{TERMINAL})/outage/")
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,16 +131,14 @@ class Border(Record):
     `angles` are those of the boundary buses, in 2**-40 rad. `worth` is what each region receives for these flows at
     day-ahead prices, in W times micro-units per MWh. It leaves each region the rent of its own lines.
     `room` is what the regions receive besides, because responders keep room for the outages of other regions.
-    `failing_w` has the sold flow on the failing lines of these outages, as far as the rows reveal it.
     """
 
-    ADDED = 2
+    ADDED = 1
     angles: tuple[tuple[str, Int64], ...]
     tie_flows_w: tuple[tuple[str, Int64], ...]
     link_flows_w: tuple[tuple[str, Int64], ...]
     worth: tuple[tuple[str, Int128], ...]
     room: tuple[tuple[str, Int128], ...] = ()
-    failing_w: tuple[tuple[str, Int64], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,8 +181,8 @@ class Terms(Record):
     def room_rows(self, number: int) -> Iterator[tuple[str, int]]:
         """Yield the responder's terminal and the number of each row for room in an interval."""
         for row, bounds in enumerate(self.networks[self.intervals[number].network].rows):
-            if room := _ROOM_ROW.match(bounds.name):
-                yield room[1], row
+            if bounds.is_room:
+                yield bounds.line, row
 
     def balance_w(self, part: Part) -> Powers:
         """Return what a part adds to all balances in each interval: its net export, after its losses."""

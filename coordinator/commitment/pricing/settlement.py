@@ -22,7 +22,7 @@ class Payment(NamedTuple):
     """What a resource receives besides its real-time bill. `reserve_cost` is no payment: it is what it asked for.
 
     It could not deliver `missing_reserve_w` of its awards, and has thereby lost the `forgone_margin`.
-    `room` is a responder's payment for its room at day-ahead prices, less the one of real time, which it buys back.
+    `room` is a responder's payment for its room at day-ahead prices. Its bill has the deviation (see `sold_power`).
     """
 
     day_ahead: int
@@ -143,7 +143,6 @@ def payments(
     missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
     reserve_shares_micro: Sequence[int] = (),
     stopped: Container[str] = (),
-    real_time_room_micro: Mapping[str, int] = MappingProxyType({}),
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
@@ -180,6 +179,6 @@ def payments(
                 amount_micro(asked - not_asked, duration_s),
                 sum(missing_w.get(name, ())),
                 amount_micro(not_earned - not_asked + forfeited, duration_s),
-                room_micro - real_time_room_micro.get(name, 0),
+                room_micro,
             )
     return found

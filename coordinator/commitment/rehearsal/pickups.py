@@ -8,7 +8,6 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.commitment.disclosure import (
-    AFTER_OUTAGE,
     FACTOR_ONE,
     GridState,
     Loss,
@@ -20,6 +19,7 @@ from coordinator.commitment.disclosure import (
 from coordinator.commitment.rehearsal.coupling import Rehearsed, site_position
 from coordinator.commitment.rehearsal.known_grid import link_factors
 from coordinator.market.offers import Offer
+from coordinator.market.outages import AFTER_OUTAGE
 from coordinator.market.sites import values_at_sites
 from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, FloatArray, to_whole

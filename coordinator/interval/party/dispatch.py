@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -9,8 +10,10 @@ import numpy as np
 
 from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
+from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.statements.positions import RoomPrice
 from coordinator.interval.statements.schedules import Curve, Scheduled, ScheduledLosses
 from coordinator.interval.statements.shipments import within_int64
 from coordinator.interval.statements.voltages import FeederVoltages, PricedRow, ScheduledVoltages
@@ -21,6 +24,7 @@ from coordinator.market.sites import price_at_sites
 from topology.arrays import FloatArray, IntArray, sums_by
 from topology.dc import DcNetwork
 from topology.grid import offering_site, terminal_site
+from topology.pickup import Responder
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +95,18 @@ def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
         Scheduled(name, power_w, lmp, reactive_var=set_var.get(name))
         for name, power_w, lmp in zip(book.offer_ids, power.tolist(), price.tolist(), strict=True)
     )
+
+
+def room_rents_exact(
+    prices: Sequence[RoomPrice], responders: Sequence[Responder], sold: SoldPower | None
+) -> Counter[str]:
+    """Return the price of room times the power that each responder has not `sold` a day ahead, by its terminal."""
+    highest_w = {responder.terminal: responder.highest_w for responder in responders}
+    rents = Counter[str]()
+    for room in prices:
+        sold_w = sold.with_room_w(room.terminal, room.sold_pickup_w) if sold else 0
+        rents[room.terminal] += room.price * (highest_w.get(room.terminal, 0) - sold_w)
+    return rents
 
 
 def with_room(rows: Sequence[Scheduled], rents_exact: Mapping[str, int], duration_s: int) -> tuple[Scheduled, ...]:

@@ -20,6 +20,7 @@ from coordinator.interval.party.dispatch import (
     known_prices,
     offered,
     priced,
+    room_rents_exact,
     scheduled,
     scheduled_losses,
     scheduled_voltages,
@@ -27,6 +28,7 @@ from coordinator.interval.party.dispatch import (
     with_room,
 )
 from coordinator.interval.party.fallback import KeptExchange, fixed_injection_w, planned_injection
+from coordinator.interval.party.sold_flows import sold_flows_of
 from coordinator.interval.party.suspended_market import suspended_dispatch, suspended_schedule
 from coordinator.interval.party.suspension_terms import boundary_exports
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -39,6 +41,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     Transfer,
 )
+from coordinator.interval.statements.positions import SoldPositions
 from coordinator.interval.statements.responders import PlannedShare, responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
@@ -56,6 +59,7 @@ from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
+from topology.pickup import Responder
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -85,6 +89,8 @@ class RegionParty:
         self._messages: dict[Topic, bytes] = {}
         self._awaits: Topic | None = None
         self._is_zero_a_price = False
+        self._sold: SoldPositions | None = None
+        self._responders: Sequence[Responder] = ()
         self.fault = ""
         """The reason why this validator has no message, or an empty string."""
         self.abstained_in: Interval | None = None
@@ -117,6 +123,7 @@ class RegionParty:
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
         planned_shares: Sequence[PlannedShare] = (),
+        sold: SoldPositions | None = None,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -129,6 +136,7 @@ class RegionParty:
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
         self._is_zero_a_price = is_zero_a_price
+        self._sold = sold
         known = self._known
         try:
             agent = self._agent_without(ties_out)
@@ -138,7 +146,9 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
-                agent.use_responders(responders_of(known.grid.network.terminals, offers, planned_shares))
+                self._responders = responders_of(known.grid.network.terminals, offers, planned_shares)
+                agent.use_responders(self._responders)
+                agent.use_sale(sold and sold_flows_of(sold.power, known.grid, known.public.interconnection))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:
@@ -288,15 +298,16 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing, agent.room_rents_exact())
+            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing)
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
 
-    def _schedule(
-        self, decision: Topic, transfer: Transfer, clearing: Clearing, room_rents_exact: Mapping[str, int]
-    ) -> None:
+    def _schedule(self, decision: Topic, transfer: Transfer, clearing: Clearing) -> None:
         others = priced(self._unoffered, self._offered.network, clearing)
-        rows = with_room(scheduled(self._offered, clearing), room_rents_exact, decision.interval.duration_s)
+        settled = transfer.for_positions.digest if transfer.for_positions else None
+        sold = self._sold.power if self._sold and self._sold.digest in (None, settled) else None
+        rents_exact = room_rents_exact(transfer.room, self._responders, sold)
+        rows = with_room(scheduled(self._offered, clearing), rents_exact, decision.interval.duration_s)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)

@@ -140,7 +140,8 @@ def _vote(message: bytes) -> Split:
     if any(gap < 0 for gap in certificate[1]):
         raise ValueError("the gap is negative; the hub would exclude the region for it")
     prices, computed = [*interval.link_end_price], [(FLOW_UNITS, [*interval.sum_flow_fine])]
-    for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine"):
+    computed += [(UNITS, [*interval.sold_flow_w])]
+    for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine", "sold_flow_w"):
         interval.ClearField(name)
     computed += [
         (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])

@@ -7,14 +7,17 @@ from dataclasses import replace
 from itertools import compress
 
 from coordinator.commitment.pricing.result import Border
-from coordinator.interval.statements.positions import Sales
+from coordinator.commitment.pricing.sold_power import SoldPower
+from coordinator.interval.statements.positions import RoomPrice, Sales
 from coordinator.market.coupling.agreement import PublicOutcome
-from coordinator.market.coupling.congestion_rent import settle, tie_shadow_prices
+from coordinator.market.coupling.congestion_rent import tie_shadow_prices
 from coordinator.market.coupling.crossings import Crossing
-from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.public import TIE, PublicNetwork
+from coordinator.market.coupling.region import SoldFlows
 from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import integers
-from topology.regions import Interconnection
+from coordinator.market.fixed_point import ANGLE_BITS, from_fixed
+from topology.regions import Interconnection, RegionGrid
 
 
 def are_delivered(
@@ -44,12 +47,34 @@ def fits_grid(sold: Border, whole: Interconnection, in_service: Interconnection)
     )
 
 
-def sold_room_micro(sold: Border, public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> dict[str, int]:
-    """Return the transfers for room at the sold flows. A flow that the sale does not reveal counts as unchanged."""
-    sold_w = dict(sold.failing_w)
-    gates = zip(outcome.flowgates, outcome.gate_flow_w.tolist(), strict=False)
-    as_sold = replace(outcome, gate_flow_w=integers(sold_w.get(gate.branch, flow_w) for gate, flow_w in gates))
-    return {transfer.region: transfer.room for transfer in settle(public, as_sold, duration_s).transfers}
+def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) -> SoldFlows:
+    """Return the positions of a region as injections at its buses, and angles at its boundary."""
+    ends = ((ties.link_ids[end.link], end.bus, end.sign) for end in region.link_ends)
+    angle_at = dict(sold.angles)
+    angle = integers(angle_at.get(region.network.bus_ids[bus], 0) for bus in region.boundary)
+    return SoldFlows(sold.injection_w(region.network, ends), from_fixed(angle, ANGLE_BITS))
+
+
+def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:
+    """Return the outcome with the day-ahead flows on failing lines. One that nobody has stated counts as unchanged."""
+    flow_w = outcome.gate_flow_w.copy()
+    for gate, sold_w in outcome.sold_flow_w:
+        flow_w[gate] = sold_w
+    tie_flow_w = dict(sold.tie_flows_w) if sold else {}
+    for gate in outcome.outages.failing_for_room if sold else ():
+        if outcome.flowgates[gate].owner == TIE:
+            flow_w[gate] = tie_flow_w.get(outcome.flowgates[gate].branch, 0)
+    return replace(outcome, gate_flow_w=flow_w)
+
+
+def room_prices(as_sold: PublicOutcome, region: int) -> Iterator[RoomPrice]:
+    """Yield the limits of a region's responders that have a price. The outcome is `at_sold_flows`."""
+    limits = as_sold.outages[as_sold.outages.is_priced_room].without_weights()
+    flow_w = as_sold.gate_flow_w
+    pickup_w = limits.combined(flow_w) - flow_w[limits.line] + limits.kept_w
+    for line, price, sold_w in zip(limits.line.tolist(), limits.shadow_price.tolist(), pickup_w.tolist(), strict=True):
+        if as_sold.flowgates[line].owner == region:
+            yield RoomPrice(as_sold.flowgates[line].branch, -price, sold_w)
 
 
 def at_real_time_prices(

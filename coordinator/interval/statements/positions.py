@@ -12,6 +12,7 @@ from typing import ClassVar, NamedTuple
 
 from coordinator.commitment.pricing import result
 from coordinator.commitment.pricing.settlement import amount_micro, net_refunds_micro, worth_of_part, worth_of_reserve
+from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
@@ -73,6 +74,24 @@ class Refunds(Record):
 
     interval: Interval
     amounts_micro: tuple[Int128, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SoldPositions(Record):
+    """A region's positions in an interval. With a `digest`, they count only if the hub settles that result."""
+
+    interval: Interval
+    power: SoldPower
+    digest: Hash | None
+
+
+@dataclass(frozen=True, slots=True)
+class RoomPrice(Record):
+    """The shadow price of a responder's room after one outage, and what it would pick up at the day-ahead flows."""
+
+    terminal: str
+    price: Int64
+    sold_pickup_w: Int64
 
 
 class Border(NamedTuple):

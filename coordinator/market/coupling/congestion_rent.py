@@ -186,7 +186,7 @@ def _room_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
     interconnection = public.interconnection
     limits = outcome.outages
     values = [0] * interconnection.region_count
-    for row in np.flatnonzero(limits.is_room & (limits.shadow_price != 0)).tolist():
+    for row in np.flatnonzero(limits.is_priced_room).tolist():
         price = -limits.shadow_price.item(row) * limits.weight.item(row)
         for line, factor in zip(limits.failing(row), limits.factors_of(row), strict=True):
             gate = outcome.flowgates[line]

@@ -12,7 +12,7 @@ machines: the flow caused by phase shifters in tie-lines. The module `adoption` 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from typing import Any
@@ -378,6 +378,7 @@ class Hub:
         gap = self._outage_gap(outages) + self._sum_gap(parsed, outcome)
         certificate = PublicCertificate(public, self._rules, self._problem, announced, outcome, gap)
         agreement = replace(certificate.agreement(parsed), published_steps=sum(kept.count for kept in self._published))
+        outcome = replace(outcome, sold_flow_w=tuple(self._sold_flows_w(parsed, outages)))
         opening = self._activate(parsed, self._ties_beyond(WATCH_MARGIN))
         if (directions := self._directions.following(announced.link_w)) is not None:
             self._directions = directions
@@ -391,6 +392,14 @@ class Hub:
             outcome, closed_links=self._directions.closed, room_weight=self._rows.shares.room_weight
         )
         return Decision(agreement, opening)
+
+    def _sold_flows_w(self, votes: Sequence[pb.IntervalVote], outages: OutageLimits) -> Iterator[tuple[int, int]]:
+        for region, vote in enumerate(votes):
+            if vote.sold_flow_w:
+                gates = [gate for gate in outages.failing_for_room if self._rows.gates[gate].owner == region]
+                is_valid = len(gates) == len(vote.sold_flow_w) and max(map(abs, vote.sold_flow_w)) < POWER_LIMIT_W
+                expect(is_valid, region, "it needs a day-ahead flow for each of its outages that gives room a price")
+                yield from zip(gates, vote.sold_flow_w, strict=True)
 
     def _outage_gap(self, outages: OutageLimits) -> int:
         """Check the limits after outages at the announced flows. Each region checks that these are its true flows."""

@@ -11,6 +11,7 @@ for_positions                    ForPositions of the last schedule, if its trans
 last_losses                      ScheduledLosses of the last coupled schedule
 refunds                          Refunds of the last interval in which a holder could not deliver its reserve
 shares                           PlannedShares of the last interval whose plan has any
+sold_power                       SoldPositions of the last interval with day-ahead prices
 shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
@@ -49,7 +50,7 @@ from coordinator.interval.chain.region_ties import RegionTies
 from coordinator.interval.conduct.scores import RegionScores
 from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.connection_limits import LimitOrder, LimitRules
-from coordinator.interval.statements.positions import ForPositions, Refunds
+from coordinator.interval.statements.positions import ForPositions, Refunds, SoldPositions
 from coordinator.interval.statements.responders import PlannedShare, PlannedShares
 from coordinator.interval.statements.schedules import (
     BillTotals,
@@ -84,6 +85,7 @@ FOR_POSITIONS_KEY = b"for_positions"
 LAST_LOSSES_KEY = b"last_losses"
 REFUNDS_KEY = b"refunds"
 SHARES_KEY = b"shares"
+SOLD_POWER_KEY = b"sold_power"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -323,6 +325,11 @@ class RegionIntervals:
         """Return what the plan says about the responders in the interval whose gate has closed."""
         shares = self.records.find(SHARES_KEY, PlannedShares)
         return shares.units if shares is not None and shares.interval == gate else ()
+
+    def sold_positions(self, gate: Interval) -> SoldPositions | None:
+        """Return the power that was sold a day ahead for the interval whose gate has closed."""
+        sold = self.records.find(SOLD_POWER_KEY, SoldPositions)
+        return sold if sold is not None and sold.interval == gate else None
 
     @property
     def shed_w(self) -> int:

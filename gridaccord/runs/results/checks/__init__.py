@@ -4,6 +4,7 @@ verdict              the results of checks
 audits               audits of all ledgers, in several processes
 ledgers              are the ledgers valid, and do the copies agree?
 completeness         do the ledgers hold every interval, offer and bill of the run?
+room                 do responders get the rent of the room that they have not sold a day ahead?
 lines                does the dispatch survive outages, produce its losses, and keep its voltages?
 slope_rounding       how far the marginal losses in schedules can miss the prices
 market               are the outcomes feasible, optimal and priced correctly?

@@ -97,8 +97,6 @@ class Part:
     """The shadow price of each public sum of flows: positive at its lower limit, and negative at its upper one."""
     is_suspended: bool = False
     """If true, `suspension/prices.py` checks the prices."""
-    kept_outages: OutageLimits = NO_OUTAGE_LIMITS
-    """The limits after the outages of excluded regions. `network` has them as sums of flows."""
 
 
 class MarketFindings(NamedTuple):
@@ -279,12 +277,6 @@ class MarketChecks:
                 self._acceptance(outcome.interval, region, row, optimum, grain, miss_w)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part), miss_w)
-            self.lines.check_room(
-                outcome.interval,
-                part.network,
-                part.outages + part.kept_outages,
-                (row for *_, row in _rows(part, outcome)),
-            )
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
         if part.losses is not None:
             self._losses(part, part.losses, outcome.interval)
@@ -604,7 +596,6 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         exchange_w=held,
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
         outages=outages[~after_foreign].on_lines(closed),
-        kept_outages=kept.on_lines(closed),
         losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
         sum_price=sum_price,
     )

@@ -24,6 +24,7 @@ def checked_market(record: RunRecord, spread: Spread = map) -> MarketChecks:
     checks.check_coupling()
     for found in spread(_check_day, list(_days(record))):
         checks.add(found)
+    checks.lines.check_room(record)
     checks.check_own_regions()
     return checks
 

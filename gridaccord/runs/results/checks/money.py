@@ -149,7 +149,9 @@ class MoneyChecks(RegionMoneyChecks):
                 number = (interval.start_s - result.day.start_s) // result.terms.duration_s
                 if sold := result.terms.borders:
                     bought_back = worth_in_real_time(public, agreement.outcome, ended.ties_out, sold[number])
-                    sold_w = dict(sold[number].failing_w)
+                    gates = agreement.outcome.flowgates
+                    sold_w = {gates[gate].branch: flow_w for gate, flow_w in agreement.outcome.sold_flow_w}
+                    sold_w |= dict.fromkeys(public.interconnection.tie_ids, 0) | dict(sold[number].tie_flows_w)
                     room = room_transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s, sold_w)
                     more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back, room)
                     due |= {name: regions[name] + amount for name, amount in more.items()}

@@ -89,6 +89,46 @@ def test_a_change_in_real_time_leaves_no_region_a_deficit(tmp_path):
     assert result.totals["congestion_rent"] == pytest.approx(0, abs=0.1)
 
 
+def settled_in_two_stages(tmp_path, tables, outage="unit-coal"):
+    """Return the profits of hydro and coal, after checking that no operator gains or loses."""
+    result = on_both(tmp_path, tables, security=outage, day_ahead=True)
+    assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
+    assert result.totals["congestion_rent"] == pytest.approx(0, abs=0.1)
+    return result.profits.iloc[0][["hydro", "coal"]].tolist()
+
+
+@pytest.mark.heavy(keep=["two regions"])
+@pytest.mark.parametrize("case", ["one region", "two regions", "link"])
+def test_real_time_pays_for_room_that_gets_scarce_only_then(tmp_path, case):
+    """A day ahead, hydro sells 100 MW at 30, and room for coal's 200 MW at 0. Then demand rises, and coal has 150 MW.
+
+    Room now costs 30, and hydro gets that for the 450 - 100 - 200 MW that it has not sold. Coal buys 50 MW back at 30.
+    """
+    tables, outage, _ = CASES[case]
+    columns = "demand:south,available:coal"
+    tables = tables | {"series": hours(columns, "300,200"), "actual": hours(columns, "500,150")}
+    assert settled_in_two_stages(tmp_path, tables, outage) == pytest.approx([30 * 150, 10 * 150], abs=0.1)
+
+
+def test_a_derated_responder_buys_back_the_room_that_it_has_lost(tmp_path):
+    tables = TOWN | {"series": hours("available:hydro", 450), "actual": hours("available:hydro", 400)}
+    assert settled_in_two_stages(tmp_path, tables) == pytest.approx([30 * 450 - 30 * 50, 2000], abs=0.1)
+
+
+@pytest.mark.heavy(keep=["line"])
+@pytest.mark.parametrize("line", ["line", "spur"])
+def test_real_time_pays_for_further_room_for_the_loss_of_a_line(tmp_path, line):
+    """Coal lies behind both lines. A day ahead, hydro has sold 100 MW, and room for the 200 MW on them."""
+    tables = {
+        "buses": "id,area,demand_mw\nmine,hills,0\nnorth,hills,0\nsouth,coast,500",
+        "branches": TOWN["branches"] + "\nspur,mine,north,0,0.1,3000,3000",
+        "units": TOWN["units"].replace("hydro,north", "hydro,south").replace("coal,south", "coal,mine"),
+        "series": hours("demand:south,available:coal", "300,200"),
+        "actual": hours("demand:south,available:coal", "500,150"),
+    }
+    assert settled_in_two_stages(tmp_path, TOWN | tables, line) == pytest.approx([30 * 150, 10 * 150], abs=0.1)
+
+
 def test_a_responder_that_fails_forfeits_the_room_above_its_position(tmp_path):
     """Hydro has sold its power at 30, and keeps 30 on each of these MW for its room. It buys them back at 60."""
     tables = TOWN | {

@@ -18,7 +18,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
-from topology.grid import ELECTRICITY, TERMINAL
+from topology.grid import ELECTRICITY
 
 AWARD_ROUNDING_W = 200
 
@@ -205,9 +205,8 @@ def _room_rows(priced: Priced, number: int) -> Iterator[tuple[str, int, int, int
     cleared = priced.terms.intervals[number]
     rows = zip(priced.terms.networks[cleared.network].rows, cleared.row_prices, strict=True)
     for place, (bounds, price) in enumerate(rows):
-        line = bounds.name.removeprefix("branch/").partition("/outage/")[0]
-        if price and line.endswith(TERMINAL):
-            yield line, place, -price, bounds.max_w
+        if price and bounds.is_room:
+            yield bounds.line, place, -price, bounds.max_w
 
 
 def is_room_transfer_due(priced: Priced, number: int) -> bool:
@@ -263,7 +262,7 @@ def lines_micro(
             paid_w = limit_w if one.name in offering or scheduled[one.name].power_w else weight * power_w // 2**30
             room += price * paid_w
             lost += price * (limit_w - paid_w)
-        room_micro = _micro(room, duration_s) - scheduled[one.name].room_micro
+        room_micro = _micro(room, duration_s)
         worths = (
             power_w * price_at[one.site][number],
             Fraction(-power_w * scheduled[one.name].price, PRICES_PER_MICRO),

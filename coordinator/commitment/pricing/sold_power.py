@@ -1,0 +1,84 @@
+"""The power that an interval's positions have sold, against which real time settles the room of responders.
+
+A day ahead, a responder has sold its position, and the room for what it would pick up at the sold flows. As with
+reserve in a two-settlement market, real time pays only for the deviation:
+
+    payment = shadow price of room * (highest power - position - sold room)
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+import numpy as np
+
+from coordinator.commitment.model import Assets, Plan
+from coordinator.commitment.pricing.result import Bid, Priced
+from coordinator.commitment.pricing.sharing import Sharing
+from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.market.sites import injection_at_buses
+from topology.arrays import FloatArray
+from topology.dc import DcNetwork
+from topology.grid import terminal_site
+from topology.pickup import PowerRange
+
+_ByName = tuple[tuple[str, Int64], ...]
+
+
+def sold_ranges_w(assets: Assets, plan: Plan, bids: Iterable[Bid], number: int) -> dict[str, PowerRange]:
+    """Return the range with which each bid and each running unit was sold, by the id of its terminal."""
+    outputs = {bid.name: bid.output(number) for bid in bids}
+    for unit, planned in zip(assets.units, plan.units, strict=True):
+        if planned.on[number] and (output := unit.output(number)):
+            outputs[unit.name] = output
+    return {terminal_site(name): (output.min_w, output.max_w) for name, output in outputs.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class SoldPower(Record):
+    """The injection at each site after losses, the flow on each link, and the highest power at each terminal.
+
+    `angles` are those of the `Border`.
+    """
+
+    site_w: _ByName
+    link_w: _ByName
+    highest_w: _ByName
+    angles: _ByName = ()
+
+    @staticmethod
+    def of(assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, number: int) -> SoldPower:
+        """Return the power of a region's result."""
+        site_w = Counter[str]()
+        for position in priced.positions:
+            site_w[position.site] += position.power_w[number]
+        ranges_w = sold_ranges_w(assets, plan, priced.book.bids, number)
+        highest_w = tuple((site, most_w) for site, (_, most_w) in ranges_w.items() if site in site_w)
+        for bus, loss_w in sharing.losses.losses_w if sharing and sharing.losses else ():
+            site_w[bus] -= loss_w[number]
+        terms = priced.terms
+        cleared = terms.intervals[number]
+        links = (link.name for link in terms.networks[cleared.network].links)
+        link_w = tuple(zip(links, cleared.link_w, strict=True))
+        return SoldPower(
+            tuple(site_w.items()), link_w, highest_w, terms.borders[number].angles if terms.borders else ()
+        )
+
+    def injection_w(self, network: DcNetwork, link_ends: Iterable[tuple[str, int, int]]) -> FloatArray:
+        """Return the injection at each bus. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""
+        site_w = dict(self.site_w)
+        link_w = dict(self.link_w)
+        at_sites_w = np.array([site_w.get(site, 0) for site in network.site_ids], dtype=np.int64)
+        injection_w = injection_at_buses(network, at_sites_w).astype(np.float64)
+        for link, bus, sign in link_ends:
+            injection_w[bus] += sign * link_w.get(link, 0)
+        return injection_w
+
+    def with_room_w(self, terminal: str, pickup_w: int) -> int:
+        """Return a responder's position plus its sold room, if it would pick up this much at the sold flows.
+
+        It has sold no room beyond its highest power, even if room was missing, or if its share has grown since.
+        """
+        return min(dict(self.site_w).get(terminal, 0) + pickup_w, dict(self.highest_w).get(terminal, 0))
