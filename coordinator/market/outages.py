@@ -71,7 +71,8 @@ class OutageLimits(Limits):
     Both sides of each row are multiplied by its `weight`, which is 1 by default. A responder's room has a smaller one,
     so that missing room costs less than an overload. `shadow_price` and `violation_w` belong to the multiplied row.
 
-    `kept_w` is a constant in the flow after the outage: its last known part from inside an excluded region.
+    A limit that `is_kept` has the constant `kept_w` in place of an outage: the last known change of the flow after
+    those of excluded regions. Its `outage` repeats its line, with the factor 0.
     """
 
     line: IntArray
@@ -144,13 +145,18 @@ class OutageLimits(Limits):
         return np.asarray(self.weight != _WHOLE)
 
     @property
+    def is_kept(self) -> BoolArray:
+        return np.asarray((self.line == self.outage) & (self.factor == 0) & ~self.is_joint)
+
+    @property
     def is_priced_room(self) -> BoolArray:
         return np.asarray(self.is_room & (self.shadow_price != 0))
 
     @property
     def failing_for_room(self) -> list[int]:
         """The lines after whose outage the room of a responder has a price, in ascending order."""
-        return sorted({line for row in np.flatnonzero(self.is_priced_room).tolist() for line in self.failing(row)})
+        rows = np.flatnonzero(self.is_priced_room & ~self.is_kept).tolist()
+        return sorted({line for row in rows for line in self.failing(row)})
 
     def is_room_too_dear(self, rules: MarketRules) -> bool:
         """Return whether the room of one responder has a price above half the value of lost load.
@@ -207,6 +213,9 @@ class OutageLimits(Limits):
 
     def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
         branch = network.branch_ids[self.line[row]]
+        if self.is_kept[row]:
+            kind = ROOM if any(terminal.id == branch for terminal in network.terminals) else "outage"
+            return kind, f"branch {branch} after an outage in an excluded region"
         if self.weight[row] == _WHOLE:
             return "outage", f"branch {branch} after the outage of {self.outage_name(row, network)}"
         unit = next(terminal.element for terminal in network.terminals if terminal.id == branch)
@@ -279,7 +288,8 @@ class OutageLimits(Limits):
     def certified_gap(self, flow_w: IntArray, security: Security, labels: Sequence[str], rules: MarketRules) -> int:
         """Check these limits in integers, and return their part of the welfare gap. Raises CertificateError."""
         label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage] & ~self.is_joint
-        refuse_first("range", is_foreign | (self.line == self.outage), label, "is no limit of this market")
+        is_foreign = (is_foreign | (self.line == self.outage)) & ~(self.is_kept & self.is_room)
+        refuse_first("range", is_foreign, label, "is no limit of this market")
         return self.gap_of_rows(flow_w, self.bounds_within(security), label, rules)
 
 
@@ -471,7 +481,7 @@ class OutageFactors:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
         label = partial(limits.label, labels=labels)
         numbers = self.numbers(limits)
-        refuse_first("outage", numbers < 0, label, "is no limit of this market")
+        refuse_first("outage", (numbers < 0) | limits.is_kept, label, "is no limit of this market")
         true, stated = self._factors_of(limits), from_fixed(np.c_[limits.factor, limits.more_factor], FACTOR_BITS)
         is_infeed = np.array([self._infeed(number) is not None for number in numbers.tolist()], dtype=np.bool_)
         refuse_first("outage", is_infeed & np.isnan(true[:, 0]), label, "is no limit of this market")

@@ -7,7 +7,7 @@ hub_outages     the hub's records of tie-lines that are out of service
 hub_grids       the hub's records of regions whose grids have changed
 hub_rules       the hub's marks of the market rules under which an interval began
 hub_books       the hub's records of intervals
-hub_fallback    whether excluded regions keep their day-ahead schedules, and their last known outages
+hub_fallback    whether excluded regions keep their day-ahead schedules
 hub_claims      repayments between a region and the hub, after a netting was settled without that region
 hub_debts       the debts between regions, and their payment from free collateral
 hub_ties        the rules for the meters of tie-lines

@@ -1,4 +1,4 @@
-"""Decides on the hub whether excluded regions keep their day-ahead schedules, and their last known outages.
+"""Decides on the hub whether excluded regions keep their day-ahead schedules, and reads their outages.
 
 A region keeps an exchange only while it has an entry `held/<region>`. The hub deletes that entry if the region lacks
 collateral, or if no result is found with its exchange. `party/fallback.py` computes the exchange itself.
@@ -10,7 +10,6 @@ from contextlib import suppress
 
 from coordinator.commitment.pricing.result import Border
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.chain.hub_state import Running, Session
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.coupling.wire import HUB, parse
@@ -38,15 +37,9 @@ def hold_planned(books: HubIntervals, interval: Interval) -> None:
             books.put_held(number, _NO_EXCHANGE)
 
 
-def keeps_outages(books: HubIntervals, running: Running, session: Session) -> bool:
-    """Return whether a session outlasts further exclusions, because it has limits for the outages of these regions."""
-    if not (books.rules.has_pickup and {*session.excluded} < {*running.excluded}):
-        return False
-    if planned_flows(books, running.interval) is not None:
-        return False
-    for number, held in books.held_injections().items():
-        with suppress(ProtocolError):
-            stated = parse(pb.BoundaryInjection, held, HUB).intervals
-            if number in running.excluded and any(message.outage_limit for message in stated):
-                return True
-    return False
+def voted_outages(vote: bytes) -> bytes:
+    """Return the `LastOutages` in a VOTE message, if it has any. The hub's validators check them before they agree."""
+    with suppress(ProtocolError):
+        for message in parse(pb.Vote, vote, HUB).intervals:
+            return message.last_outages.SerializeToString(deterministic=True)
+    return b""

@@ -69,7 +69,7 @@ class Session(Record):
     """A series of coupled intervals with the same regions and topology. `age` is the number of completed intervals.
 
     Flowgates stay active during a session. The chain stores the announcements that activated the flowgates, so a
-    validator that restarts can find out which ones are active. A session can outlast an exclusion (see `hub_fallback`).
+    validator that restarts can find out which ones are active.
     """
 
     age: Uint32

@@ -178,10 +178,17 @@ class RegionParty:
         if rules != self._known.rules:
             self._known = replace(self._known, rules=rules)
 
-    def close_gate(self, topic: Topic, openings: Sequence[bytes], committed: Mapping[int, bytes] | None = None) -> None:
+    def close_gate(
+        self,
+        topic: Topic,
+        openings: Sequence[bytes],
+        committed: Mapping[int, bytes] | None = None,
+        last_outages: Mapping[int, bytes] | None = None,
+    ) -> None:
         """Compute the first SUBMIT message, once the COMMIT step is over.
 
-        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part.
+        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part,
+        and `last_outages` has those of the excluded regions.
         """
         if topic != self._awaits or self._agent is None:
             return
@@ -191,6 +198,8 @@ class RegionParty:
             self._agent.resume(openings)
             commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
             self._agent.close_gate(commitments)
+            if isinstance(self._agent, RegionAgent):
+                self._agent.keep_outages(last_outages or {})
             self._messages[_at(topic, Step.SUBMIT, 1)] = self._agent.submit()
             self._awaits = _at(topic, Step.RESULT, 1)
         except UNUSABLE as error:

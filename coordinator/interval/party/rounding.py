@@ -128,9 +128,7 @@ def _injection(message: bytes) -> Split:
     interval = only(parsed.intervals, HUB)
     injection = [*interval.injection_fine]
     interval.ClearField("injection_fine")
-    outage_flows = [*interval.outage_flow_w]
-    interval.ClearField("outage_flow_w")
-    return encoded(parsed), [(UNITS, injection), (UNITS, outage_flows)]
+    return encoded(parsed), [(UNITS, injection)]
 
 
 def _vote(message: bytes) -> Split:
@@ -154,7 +152,13 @@ def _vote(message: bytes) -> Split:
         computed.append((_FACTOR_UNITS, [infeed.centre_flow, infeed.centre_lost]))
         infeed.centre_flow = 0
         infeed.centre_lost = 0
+    if interval.HasField("last_outages"):
+        computed.append((UNITS, [*interval.last_outages.fall_w, *interval.last_outages.rise_w]))
+        interval.last_outages.ClearField("fall_w")
+        interval.last_outages.ClearField("rise_w")
+    computed.append((UNITS, [limit.kept_w for limit in interval.outage_limits]))
     for limit in interval.outage_limits:
+        limit.kept_w = int(limit.kept_w != 0)
         limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]
 

@@ -43,7 +43,7 @@ from coordinator.market.coupling.public import (
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
-from coordinator.market.coupling.rows.kept_outages import check_outages
+from coordinator.market.coupling.rows.kept_outages import MOST_CUTS
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
@@ -104,7 +104,6 @@ class Hub:
         commitments: Sequence[bytes],
         beacon: bytes = b"",
         silent: Collection[int] = (),
-        kept_w: Mapping[str, int] | None = None,
     ) -> None:
         """Start an interval at gate closure: store the hash of each region's offers before any offer is published.
 
@@ -112,7 +111,7 @@ class Hub:
 
         The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
         A silent region does not publish how its controllable links affect flowgates. These links therefore carry no
-        power in this interval. `kept_w` has the last known outages of silent regions (see `kept_outages`).
+        power in this interval.
         """
         self._interval = interval
         regions = self._public.interconnection.region_count
@@ -124,10 +123,9 @@ class Hub:
             self._rows = self._rows.with_first_losses(parsed)
         self._commitments = parsed
         self._easings = 0
+        self._cuts_w: tuple[Mapping[int, int], ...] = ()
         self._must_publish: set[int] = set()
         self._silent = frozenset(silent)
-        if self._rules.has_pickup:
-            self._rows = replace(self._rows, excluded=self._silent, kept_w=kept_w or {})
         self._directions = Directions.of(self._rules, self._public.interconnection.link_ids)
         self._boundary = None
         self._outcome = None
@@ -203,7 +201,9 @@ class Hub:
     def _joined_shares(self, submissions: Sequence[pb.IntervalSubmission]) -> pb.Shares:
         injections = [share_injection_fine(self._public, *numbered) for numbered in enumerate(self._commitments)]
         stated = [submission.shares for submission in submissions]
-        return joined_shares(self._public, self.gates, injections, stated, room_weight(self._rules, self._easings))
+        cut_w = [sum(cut.get(kept.row, 0) for cut in self._cuts_w) for kept in self._rows.kept]
+        weight = room_weight(self._rules, self._easings)
+        return joined_shares(self._public, self.gates, injections, stated, weight, cut_w)
 
     def _with_losses(self, kept: Published) -> Published:
         """Return a region's published steps, followed by one for each of its zones with losses."""
@@ -282,7 +282,7 @@ class Hub:
         inner_w = []
         for region, part in enumerate(parts):
             self._check_sums(region, part)
-            inner_w.append(self._check_loadings(region, from_fine(part), messages[region]))
+            inner_w.append(self._check_loadings(region, from_fine(part)))
         self._inner_w = inner_w
         return from_fine(np.concatenate(parts))
 
@@ -305,17 +305,13 @@ class Hub:
             reason = f"its boundary injection differs from its scheduled net export by {miss >> FINE_BITS} W"
             expect(miss <= self._rules.tolerance_w << FINE_BITS, region, reason)
 
-    def _check_loadings(self, region: int, injection_w: FloatArray, message: pb.IntervalInjection) -> FloatArray:
+    def _check_loadings(self, region: int, injection_w: FloatArray) -> FloatArray:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
         The hub can also compute this flow from the region's submission and its accepted offer steps. Both values must
         match. For the public sums of flows, return their difference: the part that does not pass the region's boundary.
-        On the region's own lines, that difference must explain the outages in its message.
         """
         gates = self._rows.gates
-        if message.outage_limit or message.outage_flow_w:
-            on_all_w = self._inner_flows_w(region, injection_w, [*range(len(gates))])
-            check_outages(message, self._rows, region, on_all_w, self._rules.tolerance_w)
         foreign = [i for i, gate in enumerate(gates) if gate.owner != region]
         if not foreign:
             return np.zeros(0)
@@ -352,7 +348,7 @@ class Hub:
 
         A proven optimum that uses a link both ways closes one direction for the following rounds. Each closure thus
         follows from agreed integers, and no node can choose it. In the same way, a proven optimum whose room is too
-        dear lowers the weight of room.
+        dear lowers the weight of room, and one that breaks a kept limit lowers its margin.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
@@ -384,6 +380,10 @@ class Hub:
             self._directions = directions
             self._must_publish = set()
             return Decision(None, opening)
+        if (cut_w := self._kept_violations_w()) and len(self._cuts_w) < MOST_CUTS:
+            self._cuts_w += (cut_w,)
+            self._must_publish = set()
+            return Decision(None, opening)
         if outages.is_room_too_dear(self._rules) and self._easings < MOST_EASINGS:
             self._easings += 1
             self._must_publish = set()
@@ -392,6 +392,13 @@ class Hub:
             outcome, closed_links=self._directions.closed, room_weight=self._rows.shares.room_weight
         )
         return Decision(agreement, opening)
+
+    def _kept_violations_w(self) -> dict[int, int]:
+        """Return what the result lacks of each margin for excluded regions, plus enough to leave the limit free."""
+        violation_w = self._announced.violation_w[len(self._current_boundary.gate_flow_w) :].tolist()
+        broken = (row for row, _, _ in self._rows.kept if row < len(violation_w) and violation_w[row])
+        weight = self._rows.shares.room_weight
+        return {row: ((violation_w[row] + self._rules.tolerance_w) << FACTOR_BITS) // weight for row in broken}
 
     def _sold_flows_w(self, votes: Sequence[pb.IntervalVote], outages: OutageLimits) -> Iterator[tuple[int, int]]:
         for region, vote in enumerate(votes):
@@ -474,6 +481,9 @@ class Hub:
         for region, vote in enumerate(votes) if not self._rules.has_pickup else ():
             is_later = vote.call_w or any(one.HasField("lost_infeed") or one.more_owner for one in vote.outage_limits)
             expect(not is_later, region, "it states the outage of a unit or a link, which these rules lack")
+        for region, vote in enumerate(votes) if not (self._rules.has_pickup and self._silent) else ():
+            is_kept = any(limit.kept_w for limit in vote.outage_limits)
+            expect(not is_kept, region, "it keeps a margin for an excluded region, but this interval has none to keep")
         rows = self._rows.with_flowgates(opening)
         for region, vote in enumerate(votes):
             rows.check_factors(vote.outage_limits, region)

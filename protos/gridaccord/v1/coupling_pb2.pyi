@@ -109,16 +109,18 @@ class IntervalCommitment(_message.Message):
     def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., share_injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Shares(_message.Message):
-    __slots__ = ("flow_fine", "responders", "island_fine", "room_weight")
+    __slots__ = ("flow_fine", "responders", "island_fine", "room_weight", "cut_w")
     FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     RESPONDERS_FIELD_NUMBER: _ClassVar[int]
     ISLAND_FINE_FIELD_NUMBER: _ClassVar[int]
     ROOM_WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    CUT_W_FIELD_NUMBER: _ClassVar[int]
     flow_fine: _containers.RepeatedScalarFieldContainer[int]
     responders: _containers.RepeatedCompositeFieldContainer[Responder]
     island_fine: _containers.RepeatedScalarFieldContainer[int]
     room_weight: int
-    def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ...) -> None: ...
+    cut_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ..., cut_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Responder(_message.Message):
     __slots__ = ("flowgate", "highest_w")
@@ -161,7 +163,7 @@ class Flowgate(_message.Message):
     def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ..., boundary_bus: _Optional[int] = ...) -> None: ...
 
 class OutageLimit(_message.Message):
-    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner")
+    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner", "kept_w")
     LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
     LINE_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_OWNER_FIELD_NUMBER: _ClassVar[int]
@@ -171,6 +173,7 @@ class OutageLimit(_message.Message):
     MORE_FACTOR_FIELD_NUMBER: _ClassVar[int]
     LOST_INFEED_FIELD_NUMBER: _ClassVar[int]
     MORE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    KEPT_W_FIELD_NUMBER: _ClassVar[int]
     line_owner: int
     line: str
     outage_owner: int
@@ -180,7 +183,8 @@ class OutageLimit(_message.Message):
     more_factor: _containers.RepeatedScalarFieldContainer[int]
     lost_infeed: LostInfeed
     more_owner: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ..., lost_infeed: _Optional[_Union[LostInfeed, _Mapping]] = ..., more_owner: _Optional[_Iterable[int]] = ...) -> None: ...
+    kept_w: int
+    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ..., lost_infeed: _Optional[_Union[LostInfeed, _Mapping]] = ..., more_owner: _Optional[_Iterable[int]] = ..., kept_w: _Optional[int] = ...) -> None: ...
 
 class LostInfeed(_message.Message):
     __slots__ = ("lost", "centre_flow", "centre_lost")
@@ -373,16 +377,12 @@ class BoundaryInjection(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalInjection, _Mapping]]] = ...) -> None: ...
 
 class IntervalInjection(_message.Message):
-    __slots__ = ("interval", "injection_fine", "outage_limit", "outage_flow_w")
+    __slots__ = ("interval", "injection_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     INJECTION_FINE_FIELD_NUMBER: _ClassVar[int]
-    OUTAGE_LIMIT_FIELD_NUMBER: _ClassVar[int]
-    OUTAGE_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     injection_fine: _containers.RepeatedScalarFieldContainer[int]
-    outage_limit: _containers.RepeatedScalarFieldContainer[str]
-    outage_flow_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ..., outage_limit: _Optional[_Iterable[str]] = ..., outage_flow_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BoundaryState(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -413,7 +413,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -428,6 +428,7 @@ class IntervalVote(_message.Message):
     STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
     CALL_W_FIELD_NUMBER: _ClassVar[int]
     SOLD_FLOW_W_FIELD_NUMBER: _ClassVar[int]
+    LAST_OUTAGES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -442,7 +443,24 @@ class IntervalVote(_message.Message):
     stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
     call_w: _containers.RepeatedScalarFieldContainer[int]
     sold_flow_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    last_outages: LastOutages
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ...) -> None: ...
+
+class LastOutages(_message.Message):
+    __slots__ = ("line_owner", "line", "fall_w", "rise_w", "reach_w", "call_w")
+    LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    LINE_FIELD_NUMBER: _ClassVar[int]
+    FALL_W_FIELD_NUMBER: _ClassVar[int]
+    RISE_W_FIELD_NUMBER: _ClassVar[int]
+    REACH_W_FIELD_NUMBER: _ClassVar[int]
+    CALL_W_FIELD_NUMBER: _ClassVar[int]
+    line_owner: _containers.RepeatedScalarFieldContainer[int]
+    line: _containers.RepeatedScalarFieldContainer[str]
+    fall_w: _containers.RepeatedScalarFieldContainer[int]
+    rise_w: _containers.RepeatedScalarFieldContainer[int]
+    reach_w: _containers.RepeatedScalarFieldContainer[int]
+    call_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, line_owner: _Optional[_Iterable[int]] = ..., line: _Optional[_Iterable[str]] = ..., fall_w: _Optional[_Iterable[int]] = ..., rise_w: _Optional[_Iterable[int]] = ..., reach_w: _Optional[_Iterable[int]] = ..., call_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")

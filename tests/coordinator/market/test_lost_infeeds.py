@@ -337,25 +337,38 @@ def test_the_hub_checks_the_factors_of_a_radial_tie_line(monkeypatch):
         coupled(checked_session(market), market, SHARES)
 
 
-def test_the_hub_refuses_false_flows_after_the_outages_of_a_region(monkeypatch):
-    """The line would get three quarters of coal's 200 MW."""
-    honest = RegionAgent.inject
-    stated_w = {}
-
-    def false(self, message):
-        injection = pb.BoundaryInjection.FromString(honest(self, message))
-        (own,) = injection.intervals
-        stated_w.update(zip(own.outage_limit, own.outage_flow_w, strict=True))
-        own.outage_flow_w[:] = [flow_w + MW for flow_w in own.outage_flow_w]
-        return injection.SerializeToString()
-
+def test_a_region_states_its_outages_as_if_only_the_others_picked_up():
+    """Without the share of gas, the line would get all of coal's 200 MW."""
     market = city_with_failing_coal()
     session = checked_session(market)
     coupled(session, market, SHARES)
-    monkeypatch.setattr(RegionAgent, "inject", false)
-    with pytest.raises(ProtocolError, match="the flows after its outages do not follow"):
-        coupled(session, market, SHARES, 1)
-    assert [*stated_w.values()] == [pytest.approx(150 * MW, abs=2)]
+    coast = session.regions[1]
+    rows = coast._rows
+    flow_w = np.append(coast.clearing.flow_w(market.cut().regions[1].network), 210 * MW)
+    last = coast._screen.last_outages(rows, flow_w, np.zeros(len(rows.gates), dtype=np.int64))
+    assert (last.line, last.fall_w, last.rise_w) == (["line"], [0], [pytest.approx(200 * MW, abs=2)])
+    assert 200 * MW <= last.call_w[0] <= 220 * MW
+
+
+@pytest.mark.parametrize(
+    ("added", "refusal"),
+    [
+        ({"last_outages": {"line": ["line"], "call_w": [1, 1]}}, "its last outages need two calls, and two powers"),
+        ({"outage_limits": [{"line_owner": -1, "line": "line", "kept_w": MW}]}, "this interval has none to keep"),
+    ],
+)
+def test_the_hub_refuses_incomplete_outages_and_a_margin_without_an_exclusion(monkeypatch, added, refusal):
+    honest = RegionAgent.vote
+
+    def false(self, message):
+        vote = pb.Vote.FromString(honest(self, message))
+        vote.intervals[0].MergeFrom(pb.IntervalVote(**added))
+        return vote.SerializeToString()
+
+    monkeypatch.setattr(RegionAgent, "vote", false)
+    market = city_with_failing_coal()
+    with pytest.raises(ProtocolError, match=refusal):
+        coupled(checked_session(market), market, SHARES)
 
 
 def test_the_files_of_regions_keep_terminals_and_the_parts_that_outages_cut_off():

@@ -3,9 +3,9 @@
 lines         a region's commitment to the lines that can become flowgates
 site_factors  the factors of a round's steps on all rows, stored once for each site and flowgate
 infeeds       the limits after the loss of a unit or link, whose factors follow the shares of each interval
-table         the constraints that are active, which everybody knows
 kept_outages  the last known outages of an excluded region
-own_infeeds   a region's view of these outages, and the bound for those of the others
+table         the constraints that are active, which everybody knows
+own_infeeds   a region's view of lost units and links, and the bound for those of the others
 screening     a region finds the outages that overload lines, although it sees only a part of the grid
 own_rows      a region's part in the rows of one kind of limit
 own_costs     the rows in which a region publishes the tolls and the curvature of its losses

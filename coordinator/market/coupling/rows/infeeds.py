@@ -97,9 +97,13 @@ def joined_shares(
     injections_fine: Sequence[IntArray],
     stated: Sequence[pb.Shares],
     room_weight: int,
+    cut_w: Sequence[int],
 ) -> pb.Shares:
-    """Return the shares of all regions, given those of their commitments and submissions. Raises ProtocolError."""
-    joined = pb.Shares()
+    """Return the shares of all regions, given those of their commitments and submissions. Raises ProtocolError.
+
+    `cut_w` has an entry for each kept limit. These need the weight of room even if nobody has a share.
+    """
+    joined = pb.Shares(cut_w=cut_w, room_weight=room_weight if cut_w else 0)
     flows_fine = [0] * len(gates)
     for region, (injection_fine, own) in enumerate(zip(injections_fine, stated, strict=True)):
         if injection_fine.any() or own.ByteSize():

@@ -371,15 +371,13 @@ class MarketChecks:
                 near_w = int(own_tolerance_w(one.limit.min_w, one.limit.max_w, miss_w))
                 slack_w = max(one.beyond_w * (one.shadow_price < self._unkept_per_mwh), -one.beyond_w - near_w, 0.0)
                 self.binding.add_deviation(slack_w, interval, "", one.limit.label)
-                numbers = (
-                    one.flow_w / W_PER_MW,
-                    one.limit_w / W_PER_MW,
-                    one.shadow_price,
-                    max(one.beyond_w, 0) / W_PER_MW,
+                # A limit for the outages of an excluded region is multiplied by its weight.
+                weight = one.limit.weights[0] / (1 << WEIGHT_BITS) if one.limit.kind in ("outage", ROOM) else 1.0
+                flow_mw, limit_mw, excess_mw = (
+                    np.array([one.flow_w, one.limit_w, max(one.beyond_w, 0)]) / weight / W_PER_MW
                 )
-                # The row of a responder is multiplied by its weight, so its numbers are no MW.
-                if one.limit.kind != ROOM:
-                    self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
+                numbers = (flow_mw, limit_mw, one.shadow_price * weight, excess_mw)
+                self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
 
     def _owner(self, branch: int) -> str:
         study = self._record.study
@@ -570,8 +568,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     outages = outcome.outages[~foreign[outcome.outages.line]]
     sum_price = outcome.sum_price.get(None)
     # The grid of these checks lacks the outages of an excluded region, so their limits count as plain sums of flows.
-    after_foreign = np.append(foreign, False)[np.c_[outages.outage, outages.more]].any(axis=1)
-    kept = outages[after_foreign & ((outages.kept_w | outages.shadow_price) != 0)]
+    kept = outages[outages.is_kept]
     if len(kept) and sum_price is not None:
         seen = replace(seen, sums=(*seen.sums, *_as_sums(kept, network)))
         sum_price = np.append(sum_price, [*map(per_mwh, kept.shadow_price.tolist())])
@@ -595,7 +592,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         injection_w=injection if outcome.losses is None else injection - outcome.losses.bus_w,
         exchange_w=held,
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
-        outages=outages[~after_foreign].on_lines(closed),
+        outages=outages[~outages.is_kept].on_lines(closed),
         losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
         sum_price=sum_price,
     )

@@ -191,6 +191,48 @@ def test_a_responder_keeps_room_for_the_loss_of_a_unit_in_an_excluded_region(tmp
     assert result.dispatch["hydro"].tolist() == pytest.approx([150] * 3, abs=1e-3)
 
 
+RISING = ROW | {
+    "cost_polynomials": ROW["cost_polynomials"].replace("coal,0,20", "coal,0,5"),
+    "series": "time,demand:middle\n" + "".join(f"2030-01-01T0{at}:00Z,{mw}\n" for at, mw in enumerate((50, 280, 320))),
+}
+"""The line is nearly idle as long as the coast takes part, so no limit is active when it falls silent."""
+
+
+@pytest.mark.heavy(keep=["held", "day_ahead"])
+@pytest.mark.parametrize(
+    "keys",
+    [{}, {"day_ahead": True}, {"market": {"fallback": "zero_exchange"}}],
+    ids=["held", "day_ahead", "zero_exchange"],
+)
+def test_a_limit_that_was_not_active_holds_for_as_long_as_the_exclusion(tmp_path, keys):
+    result = without_the_coast(tmp_path, RISING, **keys)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([50, 210, 210], abs=1e-3)
+    assert result.prices.iloc[2][["north", "middle"]].tolist() == pytest.approx([10, 60], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_a_private_line_keeps_the_bound_on_the_largest_loss_of_an_excluded_region(tmp_path):
+    """The coast has never seen the line. Its 200 MW are rounded up to a power of 1.1, and the line gets 3/4 of them."""
+    result = without_the_coast(
+        tmp_path, RISING | {"buses": ROW["buses"].replace("north,hills", "north,plain") + "\nisle,sea,0"}
+    )
+    hydro_mw = 360 - 0.75 * 1.1**201 / 1e6
+    assert result.dispatch["hydro"].tolist() == pytest.approx([50, hydro_mw, hydro_mw], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_the_others_take_over_the_shares_of_an_excluded_region(tmp_path):
+    """Oil had picked up half of coal's loss. Now hydro keeps room for three quarters, and not for three eighths."""
+    case = ROW | {
+        "units": ROW["units"].replace("900,3", "300,3") + "\noil,south,0,200,4",
+        "branches": ROW["branches"].replace("300,360", "900,900"),
+        "cost_polynomials": ROW["cost_polynomials"] + "\noil,0,90",
+    }
+    result = without_the_coast(tmp_path, case)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([225, 150, 150], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
 def test_the_limit_on_a_kept_exchange_sets_no_penalty_price(tmp_path):
     """The coast's own gas took a quarter of the loss. Without that share, the line could not keep its limit."""
     result = without_the_coast(
