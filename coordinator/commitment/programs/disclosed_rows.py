@@ -59,6 +59,8 @@ class DisclosedRows:
         self._rounding_mw = rounding_mw
         self._factors = [_factors(disclosures, network) for network in range(len(disclosures[0].networks))]
         self._limits: list[_Limits] = []
+        is_before_v10 = any(region.is_before_v10 for region in disclosures)
+        self._has_pickup = any(region.pickups for region in disclosures) and not is_before_v10
         self._pickups: list[Callable[[FloatArray], bool]] = []
         self.balances: list[list[Balance]] = []
 
@@ -95,16 +97,16 @@ class DisclosedRows:
         self, number: int, units: Sequence[Sequence[UnitColumns]], feed_terms: Sequence[Terms], *, is_search: bool
     ) -> None:
         """Let the pick-up of an interval follow the commitment, in place of its rehearsed limits."""
-        regions = self._disclosures
-        if any(region.pickups for region in regions) and not any(region.is_before_v10 for region in regions):
-            limits = self._limits[number]
-            spare = SPARE_ROOM if is_search and has_tangents(regions[0]) else 0.0
-            rehearsed = LimitRows(limits.feeds, limits.factors, limits.low, limits.high)
-            add_missing, of_lines = stated_rows(regions, self._soft, number, units, rehearsed, feed_terms, spare)
-            self._pickups.append(add_missing)
-            replaced = np.append(np.flatnonzero(limits.is_room), of_lines)
-            limits.low[replaced] = -np.inf
-            limits.high[replaced] = np.inf
+        if not self._has_pickup:
+            return
+        limits = self._limits[number]
+        spare = SPARE_ROOM if is_search and has_tangents(self._disclosures[0]) else 0.0
+        rehearsed = LimitRows(limits.feeds, limits.factors, limits.low, limits.high)
+        add_missing, of_lines = stated_rows(self._disclosures, self._soft, number, units, rehearsed, feed_terms, spare)
+        self._pickups.append(add_missing)
+        replaced = np.append(np.flatnonzero(limits.is_room), of_lines)
+        limits.low[replaced] = -np.inf
+        limits.high[replaced] = np.inf
 
     def _add(self, number: int, row: int, low_mw: float) -> None:
         limits = self._limits[number]

@@ -151,11 +151,11 @@ class ContingencyAnalysis:
                 change_w[row, outage.cut_off] = -point.injection_w[outage.cut_off]
                 is_supplied[row, outage.cut_off] = False
         survives &= is_supplied[:, units.bus]
-        has_links = any(kind == "link" for kind, _ in point.infeeds)
-        for row, outage in enumerate(outages if has_links else ()):
-            change_w[row] += self._cut_exports_w(
-                outage, point, change_w[row], units.bus[survives[row]], is_supplied[row]
-            )
+        if any(kind == "link" for kind, _ in point.infeeds):
+            in_island = sp.eye(len(self.network.references), format="csr")[island_of]
+            unreplaced_w = -(change_w @ in_island) * (survives @ in_island[units.bus] == 0)
+            for row in np.flatnonzero((unreplaced_w > 1).any(axis=1)).tolist():
+                change_w[row] += self._cut_exports_w(outages[row], point, unreplaced_w[row], is_supplied[row])
         picked_up_w = np.zeros(survives.shape)
         missing_w = np.zeros(len(outages))
         for island in np.unique(island_of[change_w.any(axis=0)]).tolist():
@@ -172,16 +172,14 @@ class ContingencyAnalysis:
         return Rebalanced(change_w, picked_up_w, missing_w)
 
     def _cut_exports_w(
-        self, outage: Outage, point: OperatingPoint, change_w: FloatArray, responding: IntArray, is_supplied: BoolArray
+        self, outage: Outage, point: OperatingPoint, lost_w: FloatArray, is_supplied: BoolArray
     ) -> FloatArray:
         """Return how the links change that export from an island without responders, such as an offshore wind farm.
 
-        Their converters hold the island's frequency, so they export less by what it loses.
+        Their converters hold the island's frequency, so they export less by what it loses. `lost_w` is by island.
         """
         island_of = self.network.components
-        lost_w = -np.bincount(island_of, change_w)
-        lost_w[island_of[responding]] = 0
-        cut_w = np.zeros(len(change_w))
+        cut_w = np.zeros(len(island_of))
         for island in np.flatnonzero(lost_w > 1).tolist():
             exports = [
                 ends

@@ -24,6 +24,16 @@ def test_the_shore_replaces_a_lost_wind_farm(tmp_path):
     assert "missing-pickup" not in {diagnostic.code for diagnostic in result.diagnostics}
 
 
+def test_the_shore_keeps_room_for_a_wind_farm_although_no_link_is_selected(tmp_path):
+    """Gas can replace the wind only if both together make its 120 MW. So oil serves the other 30 MW."""
+    case = offshore(120)
+    case["units"] += "\noil,city,oil,0,100,0"
+    case["cost_polynomials"] += "\noil,0,90"
+    result = ga.Study(written(tmp_path / "case", case), security="unit-wind").simulate()
+    assert result.totals["production_cost"] == pytest.approx(20 * 50 + 30 * 90)
+    assert "missing-pickup" not in {diagnostic.code for diagnostic in result.diagnostics}
+
+
 def test_the_check_finds_what_the_shore_lacks(tmp_path):
     """Gas makes 50 MW, and has room for only 70 of the wind farm's 100 MW."""
     result = ga.Study(written(tmp_path / "case", offshore(120)), security="unit-wind").simulate()
