@@ -37,6 +37,7 @@ from topology.dc import (
     splitting_branches,
     splitting_sets,
 )
+from topology.grid import AFTER_OUTAGE
 from topology.lost_infeed import Graph, LostInfeed, lost_infeeds
 from topology.pickup import NO_SHARES
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
@@ -52,8 +53,6 @@ FEW_LINES = 500
 _KEPT_ENTRIES = 1 << 25
 """The factors of joint outages are kept up to 256 MB."""
 _WHOLE = 1 << FACTOR_BITS
-AFTER_OUTAGE = "/outage/"
-"""In the public name of a limit, this stands between its line and the failing ones."""
 ROOM = "room"
 """The kind under which results show the limit of a responder."""
 

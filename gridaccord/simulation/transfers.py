@@ -13,6 +13,7 @@ from coordinator.interval.statements.positions import for_flows
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
+from coordinator.market.sites import injection_at_buses
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
@@ -217,11 +218,13 @@ class Transfers:
 
 def sold_flows_w(sold: SoldPower, network: DcNetwork) -> FloatArray:
     """Return the flow that the positions of all regions cause on each branch."""
-    sides = (network.link_from, -1), (network.link_to, 1)
-    ends = (
-        (link, bus, sign) for buses, sign in sides for link, bus in zip(network.link_ids, buses.tolist(), strict=True)
+    site_w = sold.injections_w(
+        (link, network.bus_ids[bus], sign)
+        for buses, sign in ((network.link_from, -1), (network.link_to, 1))
+        for link, bus in zip(network.link_ids, buses.tolist(), strict=True)
     )
-    injection_w = sold.injection_w(network, ends) + network.shift_injection_w
+    at_sites_w = np.array([site_w[site] for site in network.site_ids], dtype=np.int64)
+    injection_w = injection_at_buses(network, at_sites_w) + network.shift_injection_w
     return np.asarray(network.transfer.flows(injection_w[:, None])[:, 0] + network.shift_flow_w)
 
 

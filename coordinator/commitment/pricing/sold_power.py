@@ -12,15 +12,10 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-import numpy as np
-
 from coordinator.commitment.model import Assets, Plan
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.ledger.formats.codec import Int64, Record
-from coordinator.market.sites import injection_at_buses
-from topology.arrays import FloatArray
-from topology.dc import DcNetwork
 from topology.grid import terminal_site
 from topology.pickup import PowerRange
 
@@ -66,15 +61,13 @@ class SoldPower(Record):
             tuple(site_w.items()), link_w, highest_w, terms.borders[number].angles if terms.borders else ()
         )
 
-    def injection_w(self, network: DcNetwork, link_ends: Iterable[tuple[str, int, int]]) -> FloatArray:
-        """Return the injection at each bus. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""
-        site_w = dict(self.site_w)
+    def injections_w(self, link_ends: Iterable[tuple[str, str, int]]) -> Counter[str]:
+        """Return the injection at each site. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""
+        injections_w = Counter(dict(self.site_w))
         link_w = dict(self.link_w)
-        at_sites_w = np.array([site_w.get(site, 0) for site in network.site_ids], dtype=np.int64)
-        injection_w = injection_at_buses(network, at_sites_w).astype(np.float64)
         for link, bus, sign in link_ends:
-            injection_w[bus] += sign * link_w.get(link, 0)
-        return injection_w
+            injections_w[bus] += sign * link_w.get(link, 0)
+        return injections_w
 
     def with_room_w(self, terminal: str, pickup_w: int) -> int:
         """Return a responder's position plus its sold room, if it would pick up this much at the sold flows.

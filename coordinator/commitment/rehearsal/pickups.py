@@ -19,10 +19,10 @@ from coordinator.commitment.disclosure import (
 from coordinator.commitment.rehearsal.coupling import Rehearsed, site_position
 from coordinator.commitment.rehearsal.known_grid import link_factors
 from coordinator.market.offers import Offer
-from coordinator.market.outages import AFTER_OUTAGE
 from coordinator.market.sites import values_at_sites
 from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, FloatArray, to_whole
+from topology.grid import AFTER_OUTAGE
 from topology.lost_infeed import cut_off_buses
 
 

@@ -17,6 +17,7 @@ from coordinator.market.coupling.region import SoldFlows
 from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import ANGLE_BITS, from_fixed
+from coordinator.market.sites import injection_at_buses
 from topology.regions import Interconnection, RegionGrid
 
 
@@ -49,10 +50,14 @@ def fits_grid(sold: Border, whole: Interconnection, in_service: Interconnection)
 
 def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) -> SoldFlows:
     """Return the positions of a region as injections at its buses, and angles at its boundary."""
-    ends = ((ties.link_ids[end.link], end.bus, end.sign) for end in region.link_ends)
+    network = region.network
+    site_w = sold.injections_w(
+        (ties.link_ids[end.link], network.bus_ids[end.bus], end.sign) for end in region.link_ends
+    )
+    injection_w = injection_at_buses(network, integers(site_w[site] for site in network.site_ids))
     angle_at = dict(sold.angles)
-    angle = integers(angle_at.get(region.network.bus_ids[bus], 0) for bus in region.boundary)
-    return SoldFlows(sold.injection_w(region.network, ends), from_fixed(angle, ANGLE_BITS))
+    angle = integers(angle_at.get(network.bus_ids[bus], 0) for bus in region.boundary)
+    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS))
 
 
 def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:
