@@ -97,10 +97,11 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
-@pytest.mark.heavy(keep=["tie-selected", "cable-named"])
+@pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}"])
+@pytest.mark.parametrize("stages", [{}, {"day_ahead": True}], ids=str)
 @pytest.mark.parametrize("how", ["named", "selected"])
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
-def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_path, line, how):
+def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_path, line, how, stages):
     """Each line has a twin. While one twin is switched off, the import is again at most the 400 MW of gas.
 
     Hydro consists of six blocks without a share, so their own outages need less room than that.
@@ -114,7 +115,12 @@ def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_pat
     fault = {"kind": "line_outage", "region": "coast" if line == "cable" else "hills", "line": f"second-{line}"}
     security = [line] if how == "named" else ["n-1", "units"]
     result = run(
-        tmp_path, case, security=security, faults=[fault | {"interval": 1}], devices={"meters": 12, "flexible_share": 0}
+        tmp_path,
+        case,
+        security=security,
+        faults=[fault | {"interval": 1}],
+        devices={"meters": 12, "flexible_share": 0},
+        **stages,
     )
     assert result.dispatch["oil"].tolist() == pytest.approx([0, 100, 0], abs=1e-3)
     assert result.prices["south"].tolist() == pytest.approx([10, 80, 10], abs=1e-3)
@@ -231,6 +237,37 @@ def test_the_others_take_over_the_shares_of_an_excluded_region(tmp_path):
     result = without_the_coast(tmp_path, case)
     assert result.dispatch["hydro"].tolist() == pytest.approx([225, 150, 150], abs=1e-3)
     assert not result.security.violations.secured.any()
+
+
+def test_a_margin_that_a_responder_cannot_keep_sets_no_penalty_price(tmp_path):
+    """Oil had picked up most of coal's 200 MW. Hydro alone has room for only 150 MW, even if it stops."""
+    units = "hydro,north,0,150,1\ngas,middle,0,400,0\ncoal,south,0,200,0\noil,south,0,200,3"
+    case = ROW | {"units": ROW["units"].partition("hydro")[0] + units}
+    case["cost_polynomials"] += "\noil,0,90"
+    result = without_the_coast(tmp_path, case)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([100, 0, 0], abs=0.05)
+    assert result.prices.to_numpy().max() == pytest.approx(60, abs=1e-3)
+    assert result.totals["extra_payments_eur"] <= 3 * 50 * 150 + 0.1
+    assert result.security.violations.query("secured").excess_mw.tolist() == pytest.approx([50, 50], abs=0.05)
+
+
+def test_a_line_stays_free_for_the_loop_flow_through_an_excluded_region(tmp_path):
+    """A quarter of hydro's power passes the coast. After an outage there, the line carries all, and may have 320 MW."""
+    loop = "".join(
+        f"\n{ends.replace(',', '-')},{ends},0,0.1,900,900" for ends in ("north,pier", "pier,port", "port,south")
+    )
+    case = hours(3, ("demand:south", 400)) | {
+        "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,hills,400\npier,coast,0\nport,coast,0\nisle,sea,0",
+        "branches": LINES + "line,north,south,0,0.1,320,320" + loop,
+        "units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ngas,south,0,400\noil,pier,0,10",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\noil,0,90",
+    }
+    fault = {"kind": "silent", "region": "coast", "interval": 1, "intervals": 2}
+    result = run(tmp_path, case, security=["pier-port"], faults=[fault])
+    assert result.dispatch["hydro"].tolist() == pytest.approx([320] * 3, abs=1e-3)
+    (limit, _) = result.tables["limits"].to_pylist()
+    assert limit["name"] == "branch line after an outage in an excluded region"
+    assert (limit["flow_mw"], limit["shadow_price_eur_per_mwh"]) == pytest.approx((240, 50 / 0.75), abs=1e-2)
 
 
 def test_the_limit_on_a_kept_exchange_sets_no_penalty_price(tmp_path):
