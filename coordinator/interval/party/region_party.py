@@ -21,6 +21,7 @@ from coordinator.interval.party.dispatch import (
     known_prices,
     offered,
     priced,
+    room_rents_exact,
     scheduled,
     scheduled_losses,
     scheduled_voltages,
@@ -29,6 +30,7 @@ from coordinator.interval.party.dispatch import (
 )
 from coordinator.interval.party.fallback import KeptExchange, fixed_injection_w, planned_injection
 from coordinator.interval.party.sealed_start import sealed, unsealed
+from coordinator.interval.party.sold_flows import sold_flows_of
 from coordinator.interval.party.suspended_market import suspended_dispatch, suspended_schedule
 from coordinator.interval.party.suspension_terms import boundary_exports
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -42,6 +44,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     Transfer,
 )
+from coordinator.interval.statements.positions import SoldPositions
 from coordinator.interval.statements.responders import PlannedShare, responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
@@ -61,7 +64,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
 from topology.feeder_outages import losses_at_heads
-from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, PowerRange
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, PowerRange, Responder
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -100,6 +103,8 @@ class RegionParty:
         self._awaits: Topic | None = None
         self._is_zero_a_price = False
         self._understudy: RegionParty | None = None
+        self._sold: SoldPositions | None = None
+        self._responders: Sequence[Responder] = ()
         self.fault = ""
         """The reason why this validator has no message, or an empty string."""
         self.abstained_in: Interval | None = None
@@ -134,6 +139,7 @@ class RegionParty:
         planned_shares: Sequence[PlannedShare] = (),
         lost_w: Mapping[str, PowerRange] = NO_LOSSES_AT_HEADS,
         may_rehearse: bool = False,
+        sold: SoldPositions | None = None,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -147,6 +153,7 @@ class RegionParty:
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
         self._is_zero_a_price = is_zero_a_price
+        self._sold = sold
         known = self._known
         try:
             agent = self._agent_without(ties_out)
@@ -156,8 +163,9 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
-                responders = responders_of(known.grid.network.terminals, offers, planned_shares)
-                agent.use_responders(responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
+                self._responders = responders_of(known.grid.network.terminals, offers, planned_shares)
+                agent.use_responders(self._responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
+                agent.use_sale(sold and sold_flows_of(sold.power, known.grid, known.public.interconnection))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:
@@ -194,12 +202,14 @@ class RegionParty:
         topic: Topic,
         openings: Sequence[bytes],
         committed: Mapping[int, bytes] | None = None,
+        last_outages: Mapping[int, bytes] | None = None,
         *,
         is_rehearsed: bool = False,
     ) -> None:
         """Compute the first SUBMIT message, once the COMMIT step is over. A round 0 gets a vote without hints instead.
 
-        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part.
+        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part,
+        and `last_outages` has those of the excluded regions.
         """
         if topic != self._awaits or self._agent is None:
             return
@@ -209,6 +219,8 @@ class RegionParty:
             self._agent.resume(openings)
             commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
             self._agent.close_gate(commitments)
+            if isinstance(self._agent, RegionAgent):
+                self._agent.keep_outages(last_outages or {})
             if is_rehearsed:
                 self._messages[_at(topic, Step.VOTE)] = self._agent.first_vote().SerializeToString(deterministic=True)
                 self._awaits = _at(topic, Step.VOTE)
@@ -371,15 +383,16 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing, agent.room_rents_exact())
+            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing)
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
 
-    def _schedule(
-        self, decision: Topic, transfer: Transfer, clearing: Clearing, room_rents_exact: Mapping[str, int]
-    ) -> None:
+    def _schedule(self, decision: Topic, transfer: Transfer, clearing: Clearing) -> None:
         others = priced(self._unoffered, self._offered.network, clearing)
-        rows = with_room(scheduled(self._offered, clearing), room_rents_exact, decision.interval.duration_s)
+        settled = transfer.for_positions.digest if transfer.for_positions else None
+        sold = self._sold.power if self._sold and self._sold.digest in (None, settled) else None
+        rents_exact = room_rents_exact(transfer.room, self._responders, sold)
+        rows = with_room(scheduled(self._offered, clearing), rents_exact, decision.interval.duration_s)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)

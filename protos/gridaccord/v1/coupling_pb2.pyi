@@ -41,7 +41,7 @@ class Scope(_message.Message):
     def __init__(self, carrier: _Optional[str] = ..., asset: _Optional[str] = ..., topology_id: _Optional[bytes] = ..., region: _Optional[int] = ...) -> None: ...
 
 class BoundaryEquivalent(_message.Message):
-    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine", "states_rows")
+    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine", "states_rows", "mean_demand_w", "has_plant")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,8 @@ class BoundaryEquivalent(_message.Message):
     LOSS_BUS_FIELD_NUMBER: _ClassVar[int]
     SUM_ROW_FINE_FIELD_NUMBER: _ClassVar[int]
     STATES_ROWS_FIELD_NUMBER: _ClassVar[int]
+    MEAN_DEMAND_W_FIELD_NUMBER: _ClassVar[int]
+    HAS_PLANT_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     boundary_bus: _containers.RepeatedScalarFieldContainer[str]
     internal_component: _containers.RepeatedScalarFieldContainer[int]
@@ -62,7 +64,9 @@ class BoundaryEquivalent(_message.Message):
     loss_bus: _containers.RepeatedScalarFieldContainer[int]
     sum_row_fine: _containers.RepeatedScalarFieldContainer[int]
     states_rows: bool
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ..., states_rows: _Optional[bool] = ...) -> None: ...
+    mean_demand_w: _containers.RepeatedScalarFieldContainer[int]
+    has_plant: _containers.RepeatedScalarFieldContainer[bool]
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ..., states_rows: _Optional[bool] = ..., mean_demand_w: _Optional[_Iterable[int]] = ..., has_plant: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class LinkEnd(_message.Message):
     __slots__ = ("link", "bus", "internal_component", "delivers")
@@ -107,16 +111,18 @@ class IntervalCommitment(_message.Message):
     def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., share_injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Shares(_message.Message):
-    __slots__ = ("flow_fine", "responders", "island_fine", "room_weight")
+    __slots__ = ("flow_fine", "responders", "island_fine", "room_weight", "cut_w")
     FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     RESPONDERS_FIELD_NUMBER: _ClassVar[int]
     ISLAND_FINE_FIELD_NUMBER: _ClassVar[int]
     ROOM_WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    CUT_W_FIELD_NUMBER: _ClassVar[int]
     flow_fine: _containers.RepeatedScalarFieldContainer[int]
     responders: _containers.RepeatedCompositeFieldContainer[Responder]
     island_fine: _containers.RepeatedScalarFieldContainer[int]
     room_weight: int
-    def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ...) -> None: ...
+    cut_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, flow_fine: _Optional[_Iterable[int]] = ..., responders: _Optional[_Iterable[_Union[Responder, _Mapping]]] = ..., island_fine: _Optional[_Iterable[int]] = ..., room_weight: _Optional[int] = ..., cut_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Responder(_message.Message):
     __slots__ = ("flowgate", "highest_w")
@@ -159,7 +165,7 @@ class Flowgate(_message.Message):
     def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ..., boundary_bus: _Optional[int] = ...) -> None: ...
 
 class OutageLimit(_message.Message):
-    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner")
+    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor", "lost_infeed", "more_owner", "kept_w")
     LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
     LINE_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_OWNER_FIELD_NUMBER: _ClassVar[int]
@@ -169,6 +175,7 @@ class OutageLimit(_message.Message):
     MORE_FACTOR_FIELD_NUMBER: _ClassVar[int]
     LOST_INFEED_FIELD_NUMBER: _ClassVar[int]
     MORE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    KEPT_W_FIELD_NUMBER: _ClassVar[int]
     line_owner: int
     line: str
     outage_owner: int
@@ -178,7 +185,8 @@ class OutageLimit(_message.Message):
     more_factor: _containers.RepeatedScalarFieldContainer[int]
     lost_infeed: LostInfeed
     more_owner: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ..., lost_infeed: _Optional[_Union[LostInfeed, _Mapping]] = ..., more_owner: _Optional[_Iterable[int]] = ...) -> None: ...
+    kept_w: int
+    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ..., lost_infeed: _Optional[_Union[LostInfeed, _Mapping]] = ..., more_owner: _Optional[_Iterable[int]] = ..., kept_w: _Optional[int] = ...) -> None: ...
 
 class LostInfeed(_message.Message):
     __slots__ = ("lost", "centre_flow", "centre_lost")
@@ -371,16 +379,12 @@ class BoundaryInjection(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalInjection, _Mapping]]] = ...) -> None: ...
 
 class IntervalInjection(_message.Message):
-    __slots__ = ("interval", "injection_fine", "outage_limit", "outage_flow_w")
+    __slots__ = ("interval", "injection_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     INJECTION_FINE_FIELD_NUMBER: _ClassVar[int]
-    OUTAGE_LIMIT_FIELD_NUMBER: _ClassVar[int]
-    OUTAGE_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     injection_fine: _containers.RepeatedScalarFieldContainer[int]
-    outage_limit: _containers.RepeatedScalarFieldContainer[str]
-    outage_flow_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ..., outage_limit: _Optional[_Iterable[str]] = ..., outage_flow_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., injection_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BoundaryState(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -411,7 +415,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "rehearsed")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages", "rehearsed")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -425,6 +429,8 @@ class IntervalVote(_message.Message):
     SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
     CALL_W_FIELD_NUMBER: _ClassVar[int]
+    SOLD_FLOW_W_FIELD_NUMBER: _ClassVar[int]
+    LAST_OUTAGES_FIELD_NUMBER: _ClassVar[int]
     REHEARSED_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
@@ -439,8 +445,26 @@ class IntervalVote(_message.Message):
     sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
     stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
     call_w: _containers.RepeatedScalarFieldContainer[int]
+    sold_flow_w: _containers.RepeatedScalarFieldContainer[int]
+    last_outages: LastOutages
     rehearsed: Rehearsed
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+
+class LastOutages(_message.Message):
+    __slots__ = ("line_owner", "line", "fall_w", "rise_w", "reach_w", "call_w")
+    LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    LINE_FIELD_NUMBER: _ClassVar[int]
+    FALL_W_FIELD_NUMBER: _ClassVar[int]
+    RISE_W_FIELD_NUMBER: _ClassVar[int]
+    REACH_W_FIELD_NUMBER: _ClassVar[int]
+    CALL_W_FIELD_NUMBER: _ClassVar[int]
+    line_owner: _containers.RepeatedScalarFieldContainer[int]
+    line: _containers.RepeatedScalarFieldContainer[str]
+    fall_w: _containers.RepeatedScalarFieldContainer[int]
+    rise_w: _containers.RepeatedScalarFieldContainer[int]
+    reach_w: _containers.RepeatedScalarFieldContainer[int]
+    call_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, line_owner: _Optional[_Iterable[int]] = ..., line: _Optional[_Iterable[str]] = ..., fall_w: _Optional[_Iterable[int]] = ..., rise_w: _Optional[_Iterable[int]] = ..., reach_w: _Optional[_Iterable[int]] = ..., call_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Rehearsed(_message.Message):
     __slots__ = ("tie_line", "lines_digest", "sealed_start")
