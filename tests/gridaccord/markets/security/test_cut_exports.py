@@ -38,3 +38,15 @@ def test_the_check_finds_what_the_shore_lacks(tmp_path):
     """Gas makes 50 MW, and has room for only 70 of the wind farm's 100 MW."""
     result = ga.Study(written(tmp_path / "case", offshore(120)), security="unit-wind").simulate()
     assert any("30 MW would be missing" in str(diagnostic) for diagnostic in result.diagnostics)
+
+
+@pytest.mark.parametrize("security", [["unit-wind"], ["unit-wind", "links"]])
+def test_the_shore_keeps_room_for_a_wind_farm_on_two_links(tmp_path, security):
+    """Each link carries only half of the wind, but both lose their power with it."""
+    case = offshore(120)
+    case["links"] = "id,from_bus,to_bus,min_mw,max_mw\nnorth,sea,coast,-50,50\nsouth,sea,coast,-50,50"
+    case["units"] += "\noil,city,oil,0,100,0"
+    case["cost_polynomials"] += "\noil,0,90"
+    result = ga.Study(written(tmp_path / "case", case), security=security).simulate()
+    assert result.totals["production_cost"] == pytest.approx(20 * 50 + 30 * 90)
+    assert "missing-pickup" not in {diagnostic.code for diagnostic in result.diagnostics}
