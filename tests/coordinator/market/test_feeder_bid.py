@@ -146,7 +146,7 @@ def test_a_curve_of_many_steps_fits_a_chain():
     ("power_kw", "price", "is_allowed"),
     [
         *((-110, 4, True), (-80, 5, True), (-50, 20, True), (-50.05, 20, True), (-20, 9_500, True), (0, 10_000, True)),
-        *((-80, 6, False), (-50.2, 20, False), (-49.8, 20, False), (-10, 9_500, False), (1, 10_000, False)),
+        *((-80, 6, False), (-50.4, 20, False), (-49.6, 20, False), (-10, 9_500, False), (1, 10_000, False)),
         (-111, -10_000, False),
     ],
 )

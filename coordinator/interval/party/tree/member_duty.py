@@ -58,7 +58,7 @@ class MemberParty(RegionParty):
         self._awaits = None
         try:
             if isinstance(message, Agreed):
-                self._schedule(topic, message.regions[self.place], self._member.clearing, {})
+                self._schedule(topic, message.regions[self.place], self._member.clearing)
             elif isinstance(message, Computed):
                 self._vote(replace(topic, step=Step.VOTE, round=topic.round + 1), Results.decode(message.message))
         except UNUSABLE as error:

@@ -168,3 +168,10 @@ def test_a_run_resumes_only_with_its_own_fallback(tmp_path):
     file.write_text(file.read_text() + "market: {fallback: zero_exchange}\n")
     with pytest.raises(ga.GridAccordError, match="other values of market"):
         ga.run(file, tmp_path / "run", resume=True)
+
+
+def test_a_silent_region_without_resources_still_carries_the_transit(tmp_path):
+    units = {"hydro": ("a", 200, 10), "gas": ("c", 200, 50)}
+    result = run(tmp_path, {"ab": 500, "bc": 500}, units, {"c": [100, 90, 80]}, {"region": "B"})
+    dispatch = result.tables["dispatch"].to_pandas()
+    assert dispatch[dispatch.resource == "unit-hydro"].power_mw.tolist() == pytest.approx([100, 90, 80])
