@@ -174,9 +174,9 @@ def offered_loss_w(network: DcNetwork, offers: Iterable[tuple[str, int, int, int
         behind = [entry for bus in buses for entry in at_bus.get(bus, ())]
         failing = [entry for name in resources for entry in of_resource.get(name, ()) if entry[0] not in buses]
         carried_w = sum(rating_w.get(line, 0) for line in lines)
-        for end in (1, 2):
-            behind_w = min(max(sum(entry[end] for entry in behind), -carried_w), carried_w)
-            losses_w.append(behind_w + sum(entry[end] for entry in failing))
+        for end in (0, 1):
+            behind_w = min(max(sum(range_w[end] for _, *range_w in behind), -carried_w), carried_w)
+            losses_w.append(behind_w + sum(range_w[end] for _, *range_w in failing))
     return floor(min(losses_w)), ceil(max(losses_w))
 
 
