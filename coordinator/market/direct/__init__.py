@@ -2,6 +2,7 @@
 
 fair_shares  how equal offers share what is accepted of them, in every way of clearing
 program      a linear program that stays in the solver from one interval to the next
+active_set   solves a small quadratic program from a start near its optimum
 loss_guide   the quadratic program of a pass of Newton's method for losses
 clearing     the fast clearing of many intervals, for studies
 loss_clearing  that clearing with losses, in passes of Newton's method

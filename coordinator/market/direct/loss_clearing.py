@@ -93,7 +93,7 @@ class LossClearing(DirectClearing):
         """Run Newton's method from the optimum without losses, so that no earlier interval matters. Raises SolverError.
 
         A pass needs the linear program only for the rules of ties and prices. If neither has a choice in the first
-        pass, the quadratic program continues alone until it has converged.
+        pass, the quadratic program continues alone until it has converged. If neither has one then, that is the result.
         """
         no_losses = self._no_losses
         series = CurvedLosses.none_yet(no_losses)
@@ -104,8 +104,7 @@ class LossClearing(DirectClearing):
         losses = no_losses
         lmp_at_sites = values_at_sites(self._network, lmp)
         guide = LossGuide(*offers, lmp_at_sites, self._rules.line_violation_micro_per_mwh / MICRO)
-        has_free_losses = bool((np.abs(lmp[no_losses.ends.bus]) < NEAR_PER_MWH).any())
-        needs_rules = has_free_losses or not optimum.is_unique
+        needs_rules = self._has_free_losses(lmp) or not optimum.is_unique
         curved: _Pass | None = None
         for _pass in range(MOST_PASSES):
             losses = self._solved_losses(losses, optimum)
@@ -116,6 +115,8 @@ class LossClearing(DirectClearing):
                 optimum, losses, _ = curved
             elif needs_rules or curved is None:
                 return self._result_with_losses(offers, optimum, lmp, flow_w, losses)
+            elif self._leaves_no_choice(offers, optimum, lmp):
+                return self._result_with_losses(offers, optimum._replace(is_unique=True), lmp, flow_w, losses)
             needs_rules |= better is None
             if not needs_rules:
                 lmp = self._lmp(optimum.duals, losses)
@@ -125,6 +126,21 @@ class LossClearing(DirectClearing):
             else:
                 optimum, lmp, flow_w = exact
         return None
+
+    def _has_free_losses(self, lmp: FloatArray) -> bool:
+        return bool((np.abs(lmp[self._no_losses.ends.bus]) < NEAR_PER_MWH).any())
+
+    def _leaves_no_choice(self, offers: _Offers, optimum: Optimum, lmp: FloatArray) -> bool:
+        """Return whether the rules for ties, prices and the directions of links would keep this optimum as it is."""
+        if optimum.overload_w.any() or self._directions.following(optimum.link_w) is not None:
+            return False
+        if self._has_free_losses(lmp):
+            return False
+        lmp_at_sites = values_at_sites(self._network, lmp)
+        is_marginal = (np.abs(offers.price_per_mwh - lmp_at_sites[offers.site]) < NEAR_PER_MWH) & (offers.width_w > 0)
+        if (np.diff(np.sort(offers.price_per_mwh[is_marginal])) < NEAR_PER_MWH).any():
+            return False
+        return self._program.has_unique_duals(optimum, offers.site_w(optimum.accepted_w), lmp_at_sites)
 
     def _exact_pass(
         self, offers: _Offers, anchors: IntArray, curved: _Pass | None = None

@@ -1,7 +1,7 @@
 """The quadratic program of one pass of Newton's method (see `curved_losses`), for the direct clearing.
 
 Few steps are near their LMP, and few limits are near their flows. The program has only these, and grows until the
-others agree with its optimum. That optimum then guides the linear program, which gives the exact dispatch and prices.
+others agree with its optimum. If the rules for ties or prices have a choice, it then guides the linear program.
 """
 
 from __future__ import annotations
@@ -10,18 +10,18 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import numpy as np
-import scipy.sparse as sp
 
 from coordinator.market.curved_losses import PER_MWH
+from coordinator.market.direct.active_set import dense_optimum
 from coordinator.market.direct.program import Optimum, Rows
-from coordinator.market.flowgate_program import POWER_UNIT_W
-from coordinator.market.linear_program import ProgramArrays
-from coordinator.market.quadratic_program import LEAST_SIZE_W, quadratic_optimum
+from coordinator.market.quadratic_program import LEAST_SIZE_W
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 _NEAR_SHARE = 1 / 8
 """Marginal losses seldom move an LMP by more than this share of it. A limit is near within this share of its flow."""
 _FEW_STEPS = 8
+_ROUNDING_W = 1e-3
+"""A step or a row this near to its bound is at it."""
 _GAIN_PER_MWH = 1e-6
 """A step joins the program if it would gain more than this."""
 
@@ -109,8 +109,7 @@ class LossGuide:
     ) -> tuple[Optimum, FloatArray]:
         """Solve for the moves of the free steps within the watched rows.
 
-        The columns are the moves of sites and links, those of steps, and the excess of each limit in each direction.
-        Only the first have a curvature and dense factors. A further row ties each site to its steps.
+        The columns are the moves of steps and links, the excess of each limit in each direction, and each row's change.
         """
         free = np.flatnonzero(self._is_free)
         sites, place = np.unique(self._site[free], return_inverse=True)
@@ -120,44 +119,45 @@ class LossGuide:
         # A row that nothing can move would have any price.
         watched = np.flatnonzero(is_watched & (factors[:, movers].any(axis=1) | (np.abs(room_w).min(axis=0) > 1)))
         limits = np.flatnonzero(watched >= balances)
-        first_step = len(movers)
-        first_excess = first_step + len(free)
-        count = first_excess + 2 * len(limits)
+        mover = np.append(place, np.arange(len(sites), len(movers)))
+        first_excess = len(mover)
+        first_row = first_excess + 2 * len(limits)
+        own = np.eye(len(watched))
+        matrix = np.hstack([factors[watched][:, movers[mover]], own[:, limits], -own[:, limits], -own])
 
-        dense = factors[np.ix_(watched, movers)]
-        row, column = dense.nonzero()
-        own_sites = np.arange(len(sites))
-        values = np.concatenate([dense[row, column], -np.ones(len(sites)), np.ones(len(free))])
-        values = np.append(values, np.repeat([1.0, -1.0], len(limits)))
-        row = np.concatenate([row, len(watched) + own_sites, len(watched) + place, limits, limits])
-        column = np.concatenate([column, own_sites, np.arange(first_step, count)])
-        matrix = sp.csc_matrix((values, (row, column)), (len(watched) + len(sites), count))
-
-        bounds_w = np.repeat([[0.0], [np.inf]], count, axis=1)
-        bounds_w[0, : len(sites)] = -np.inf
-        bounds_w[:, len(sites) : first_step] = (link_bounds_w - start.link_w)[:, links]
-        bounds_w[0, first_step:first_excess] = -start.accepted_w[free]
-        bounds_w[1, first_step:first_excess] = (self._width_w - start.accepted_w)[free]
-        row_bounds_w = np.hstack([room_w[:, watched], np.zeros((2, len(sites)))])
+        of_steps_w = np.array([np.zeros(len(free)), self._width_w[free]]) - start.accepted_w[free]
+        of_links_w = (link_bounds_w - start.link_w)[:, links]
+        of_excess_w = np.repeat([[0.0], [np.inf]], 2 * len(limits), axis=1)
+        low_w, high_w = room_w[:, watched]
+        bounds_w = np.hstack([of_steps_w, of_links_w, of_excess_w, [low_w, high_w]])
+        # A limit that had a price most likely binds again. New limits have none.
+        has_price = np.zeros(len(factors), dtype=np.bool_)
+        has_price[: len(start.duals)] = np.abs(start.duals) > _GAIN_PER_MWH
+        first_w = np.append(
+            np.zeros(first_row), np.where(has_price[watched], np.where(-low_w < high_w, low_w, high_w), 0)
+        )
 
         response = curvature.response(movers)
-        cost = np.full(count, self._penalty_per_mwh)
-        cost[:first_step] = curvature.marginal @ response / PER_MWH
-        cost[first_step:first_excess] = self._price_per_mwh[free]
-        upper = sp.coo_matrix(np.triu(response.T * (curvature.rise * POWER_UNIT_W / PER_MWH) @ response))
-        hessian = sp.csc_matrix((upper.data, (upper.row, upper.col)), (count, count))
-        arrays = ProgramArrays(cost, matrix, *(row_bounds_w / POWER_UNIT_W), *(bounds_w / POWER_UNIT_W))
         size_w = max(curvature.size_w, LEAST_SIZE_W)
-        columns, row_duals = quadratic_optimum(arrays, hessian, size_w, is_hasty=True, equilibrates=False)
+        cost = np.zeros(len(first_w))
+        cost[:first_excess] = (curvature.marginal @ response / PER_MWH)[mover]
+        cost[: len(free)] += self._price_per_mwh[free]
+        cost[first_excess:first_row] = self._penalty_per_mwh
+        root = response * np.sqrt(curvature.rise * (size_w / PER_MWH))[:, None]
+        hessian = (root.T @ root)[mover][:, mover]
+        columns, row_duals = dense_optimum(cost, hessian, matrix, bounds_w / size_w, first_w / size_w)
 
-        moved_w = columns * POWER_UNIT_W
+        moved_w = columns * size_w
         accepted_w = start.accepted_w.copy()
-        accepted_w[free] += moved_w[first_step:first_excess]
+        accepted_w[free] += moved_w[: len(free)]
+        accepted_w[accepted_w < _ROUNDING_W] = 0
+        accepted_w = np.where(accepted_w > np.maximum(self._width_w - _ROUNDING_W, 0), self._width_w, accepted_w)
         link_w = start.link_w.copy()
-        link_w[links] += moved_w[len(sites) : first_step]
+        link_w[links] += moved_w[len(free) : first_excess]
         duals = np.zeros(len(factors))
-        duals[watched] = row_duals[: len(watched)]
+        is_loose = np.minimum(moved_w[first_row:] - low_w, high_w - moved_w[first_row:]) > _ROUNDING_W
+        duals[watched] = np.where(is_loose, 0, row_duals)
         overload_w = np.zeros(len(factors))
-        overload_w[watched[limits]] = moved_w[first_excess:].reshape(2, -1).sum(axis=0)
-        found = Optimum(accepted_w.clip(0, self._width_w), link_w, duals, False, overload_w[balances:])
-        return found, response @ moved_w[:first_step]
+        overload_w[watched[limits]] = moved_w[first_excess:first_row].reshape(2, -1).sum(axis=0)
+        found = Optimum(accepted_w, link_w, duals, False, overload_w[balances:])
+        return found, response @ np.bincount(mover, moved_w[:first_excess], len(movers))
