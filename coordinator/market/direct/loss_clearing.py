@@ -63,6 +63,8 @@ class LossClearing(DirectClearing):
         """`losses` has the zones."""
         super().__init__(network, rules, losses)
         self._no_losses = Losses.none_yet(losses.ends, losses.zone)
+        self._last_movers = np.zeros(0, dtype=np.int64)
+        self._last_response = np.zeros((network.branch_count, 0))
 
     def clear(
         self,
@@ -115,8 +117,8 @@ class LossClearing(DirectClearing):
                 optimum, losses, _ = curved
             elif needs_rules or curved is None:
                 return self._result_with_losses(offers, optimum, lmp, flow_w, losses)
-            elif self._leaves_no_choice(offers, optimum, lmp):
-                return self._result_with_losses(offers, optimum._replace(is_unique=True), lmp, flow_w, losses)
+            elif (only := self._without_choice(offers, optimum, lmp)) is not None:
+                return self._result_with_losses(offers, only, lmp, flow_w, losses)
             needs_rules |= better is None
             if not needs_rules:
                 lmp = self._lmp(optimum.duals, losses)
@@ -130,17 +132,21 @@ class LossClearing(DirectClearing):
     def _has_free_losses(self, lmp: FloatArray) -> bool:
         return bool((np.abs(lmp[self._no_losses.ends.bus]) < NEAR_PER_MWH).any())
 
-    def _leaves_no_choice(self, offers: _Offers, optimum: Optimum, lmp: FloatArray) -> bool:
-        """Return whether the rules for ties, prices and the directions of links would keep this optimum as it is."""
-        if optimum.overload_w.any() or self._directions.following(optimum.link_w) is not None:
-            return False
-        if self._has_free_losses(lmp):
-            return False
+    def _without_choice(self, offers: _Offers, optimum: Optimum, lmp: FloatArray) -> Optimum | None:
+        """Return this optimum with fair shares, or None if a rule may choose other flows, prices or directions."""
+        is_closing = self._directions.following(optimum.link_w) is not None
+        if is_closing or optimum.overload_w.any() or self._has_free_losses(lmp):
+            return None
+        tied = self._at_their_lmp(offers.site, offers.price_per_mwh, lmp, offers.width_w > 0)
+        by_price = tied[np.argsort(offers.price_per_mwh[tied])]
+        # Equal steps at one site share without any effect on the grid.
+        if ((np.diff(offers.price_per_mwh[by_price]) < NEAR_PER_MWH) & (np.diff(offers.site[by_price]) != 0)).any():
+            return None
         lmp_at_sites = values_at_sites(self._network, lmp)
-        is_marginal = (np.abs(offers.price_per_mwh - lmp_at_sites[offers.site]) < NEAR_PER_MWH) & (offers.width_w > 0)
-        if (np.diff(np.sort(offers.price_per_mwh[is_marginal])) < NEAR_PER_MWH).any():
-            return False
-        return self._program.has_unique_duals(optimum, offers.site_w(optimum.accepted_w), lmp_at_sites)
+        if not self._program.has_unique_duals(optimum, offers.site_w(optimum.accepted_w), lmp_at_sites):
+            return None
+        self._share(*offers, optimum, tied, self._shared)
+        return optimum._replace(is_unique=True)
 
     def _exact_pass(
         self, offers: _Offers, anchors: IntArray, curved: _Pass | None = None
@@ -186,6 +192,13 @@ class LossClearing(DirectClearing):
         network = self._network
         first_link = len(network.site_ids)
         first_zone = first_link + len(network.link_ids)
+        # Only the shares of zones change from pass to pass, and most sites near their LMP stay near it.
+        is_known = np.isin(movers, self._last_movers, kind="table") & (movers < first_zone)
+        response = np.empty((network.branch_count, len(movers)), order="F")
+        response[:, is_known] = self._last_response[:, np.searchsorted(self._last_movers, movers[is_known])]
+        self._last_movers = movers
+        self._last_response = response
+        movers = movers[~is_known]
         sites, links, zones = np.split(movers, np.searchsorted(movers, [first_link, first_zone]))
         injection = np.zeros((network.bus_count, len(movers)))
         bus, column, ratio = site_entries(network, sites)
@@ -194,7 +207,8 @@ class LossClearing(DirectClearing):
         injection[network.link_to[links - first_link], column] += 1
         injection[network.link_from[links - first_link], column] -= 1
         injection[:, len(sites) + len(links) :] = -self._loss_shares[:, zones - first_zone]
-        return self._transfer.flows(injection)
+        response[:, ~is_known] = self._transfer.flows(injection)
+        return response
 
     def _lmp(self, duals: FloatArray, losses: Losses) -> FloatArray:
         return np.asarray(duals @ self._factors + self._toll_at_buses(losses), dtype=np.float64)
