@@ -16,7 +16,7 @@ from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
 from coordinator.market.voltages import Voltages
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork
 
 KINDS: list[type[Limits]] = [OutageLimits, FlowSums, Losses, Voltages]
 """Every kind of limit, in the order in which a clearing looks for missing rows."""
@@ -144,7 +144,7 @@ def loss_and_voltage_prices(network: DcNetwork, limits: Iterable[Limits]) -> Flo
     found = np.zeros((2, network.bus_count))
     for one in limits:
         if isinstance(one, Losses | Voltages) and one.shadow_price.any():
-            found[int(isinstance(one, Voltages))] = one.price_component(network, PowerTransferFactors(network))
+            found[int(isinstance(one, Voltages))] = one.price_component(network, network.transfer)
     return found / (MICRO << PRICE_BITS)
 
 

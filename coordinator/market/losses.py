@@ -67,7 +67,7 @@ MOST_TOLL_PER_PRICE = 64
 """A zone's row states tolls only up to this multiple of its shadow price."""
 NOISE_PRICE = 100 << PRICE_BITS
 """A hundredth of a cent per MWh counts as no price."""
-_CACHED_OF_ROWS = ("zone_of_end", "slope", "end_weight_w", "_weight_w", "_zone_weight_w", "withdrawal")
+_CACHED_OF_ROWS = ("zone_of_end", "slope", "end_weight_w", "_weight_w", "_zone_weight_w", "range_w", "withdrawal")
 
 
 class LineEnds(NamedTuple):
@@ -259,7 +259,7 @@ class Losses(Limits):
     def _zone_weight_w(self) -> IntArray:
         return sums_by(self.zone, self._weight_w, len(self.loss_w))
 
-    @property
+    @cached_property
     def range_w(self) -> IntArray:
         """The bound on each zone's losses, in either direction. A zone without a row has no losses."""
         size_w = np.maximum(self._zone_weight_w, np.abs(self.limit_w))

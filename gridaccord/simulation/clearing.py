@@ -106,7 +106,7 @@ class Dispatch:
         """The `losses` for each region. The zones of the other regions have no losses and no price in them."""
         if (losses := self.losses) is not None and self.region_of_bus is not None:
             for region in range(self.region_of_bus.max() + 1):
-                is_own = np.isin(np.arange(len(losses)), losses.zone[self.region_of_bus == region])
+                is_own = np.bincount(losses.zone, self.region_of_bus == region, len(losses)) > 0
                 yield losses.solved(losses.shadow_price * is_own, losses.violation_w, losses.loss_w * is_own)
 
     def objective_per_h(self, book: Book, rules: MarketRules) -> float:

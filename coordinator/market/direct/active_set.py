@@ -10,6 +10,7 @@ the bounds. That is strictly convex, so ties and repeated rows need no rules, an
 from __future__ import annotations
 
 import numpy as np
+from scipy.linalg.lapack import dgesv
 
 from coordinator.market.errors import SolverError
 from topology.arrays import FloatArray
@@ -32,6 +33,8 @@ def dense_optimum(
     `hessian` covers the first columns. `bounds` has the lower and the upper ones. A large move should be about 1.
     """
     rows, count = matrix.shape
+    if not count:
+        return start, np.zeros(rows)
     lower, upper = bounds
     # The optimality conditions, in the columns and minus the duals: system @ point + offset = 0.
     system = np.diag(np.repeat([_LEAST_CURVATURE, -_SOFTNESS], [count, rows]))
@@ -43,14 +46,13 @@ def dense_optimum(
     columns = point[:count]
     minus_duals = point[count:]
     is_free = np.append(np.minimum(columns - lower, upper - columns) > _AT_BOUND, np.ones(rows, dtype=np.bool_))
-    for _step in range(_MOST_STEPS_PER_COLUMN * count + 1):
+    for _step in range(_MOST_STEPS_PER_COLUMN * count):
         unknown = is_free.nonzero()[0]
         free = unknown[: len(unknown) - rows]
-        equations = system[unknown]
+        equations = system.take(unknown, axis=0)
         minus_duals[:] = 0
-        try:
-            solved = np.linalg.solve(equations[:, unknown], -offset[unknown] - equations @ point)
-        except np.linalg.LinAlgError:
+        *_, solved, is_singular = dgesv(equations.take(unknown, axis=1), -offset[unknown] - equations @ point)
+        if is_singular:
             break
         move = solved[: len(free)]
         ahead = np.where(move > 0, upper[free], lower[free])

@@ -54,6 +54,7 @@ class _Pass(NamedTuple):
     optimum: Optimum
     losses: Losses
     has_curvature: BoolArray
+    lmp: FloatArray
 
 
 class LossClearing(DirectClearing):
@@ -114,14 +115,13 @@ class LossClearing(DirectClearing):
             if better is not None:
                 series = better
                 curved = self._curved_pass(offers, guide, series, optimum)
-                optimum, losses, _ = curved
+                optimum, losses, _, lmp = curved
             elif needs_rules or curved is None:
                 return self._result_with_losses(offers, optimum, lmp, flow_w, losses)
             elif (only := self._without_choice(offers, optimum, lmp)) is not None:
                 return self._result_with_losses(offers, only, lmp, flow_w, losses)
             needs_rules |= better is None
             if not needs_rules:
-                lmp = self._lmp(optimum.duals, losses)
                 flow_w = self.flow_w(offers.site_w(optimum.accepted_w), optimum.link_w)
             elif (exact := self._exact_pass(offers, anchors, curved)) is None:
                 return None
@@ -178,14 +178,20 @@ class LossClearing(DirectClearing):
         size_w = max(np.abs(start_w).max(initial=0), np.abs(offers.fixed_w).max(initial=0) / 16)
         curvature = Curvature(marginal, rise, self._response, size_w)
 
+        losses = series.losses
+        lmp = np.zeros(network.bus_count)
+
         def priced(duals: FloatArray, move_w: FloatArray) -> FloatArray:
-            return values_at_sites(network, self._lmp(duals, series.after_move(off_centre_w + move_w)))
+            nonlocal losses, lmp
+            losses = series.after_move(off_centre_w + move_w)
+            lmp = duals @ self._factors + self._toll_at_buses(losses)
+            return values_at_sites(network, lmp)
 
         while True:
             start = start._replace(overload_w=np.zeros(len(self._kind)))
             optimum, move_w = guide.optimum(start, self.rows, self._link_bounds_w(), curvature, priced)
             if not self.add_reached_limits(start_w + move_w):
-                return _Pass(optimum, series.after_move(off_centre_w + move_w), rise > 0)
+                return _Pass(optimum, losses, rise > 0, lmp)
 
     def _response(self, movers: IntArray) -> FloatArray:
         """Return the flows that a watt adds at each of these sorted sites. Links and then zones count as sites."""
@@ -209,9 +215,6 @@ class LossClearing(DirectClearing):
         injection[:, len(sites) + len(links) :] = -self._loss_shares[:, zones - first_zone]
         response[:, ~is_known] = self._transfer.flows(injection)
         return response
-
-    def _lmp(self, duals: FloatArray, losses: Losses) -> FloatArray:
-        return np.asarray(duals @ self._factors + self._toll_at_buses(losses), dtype=np.float64)
 
     def _toll_at_buses(self, losses: Losses) -> FloatArray:
         return self._transfer.congestion_prices(losses.line_toll(self._network.branch_count) / PER_MWH)

@@ -70,7 +70,7 @@ class LossGuide:
     ) -> tuple[Optimum, FloatArray]:
         """Return the optimum, and how far each flow has moved from the `start`. Raises SolverError.
 
-        `priced` returns the LMP of each site, given the duals of the rows and that move.
+        `priced` returns the LMP of each site, given the duals of the rows and that move. Its last call has the optimum.
         """
         site_w = self._fixed_w + np.bincount(self._site, start.accepted_w, len(self._fixed_w))
         factors = np.hstack([rows.at_site, rows.at_link])
@@ -109,7 +109,7 @@ class LossGuide:
     ) -> tuple[Optimum, FloatArray]:
         """Solve for the moves of the free steps within the watched rows.
 
-        The columns are the moves of steps and links, the excess of each limit in each direction, and each row's change.
+        The columns are the moves of steps and links, each limit's excess in each direction, and each row's change.
         """
         free = np.flatnonzero(self._is_free)
         sites, place = np.unique(self._site[free], return_inverse=True)
