@@ -7,6 +7,7 @@ import clarabel
 import pytest
 
 from coordinator.ledger.machine.versions import Rule
+from coordinator.market.direct import active_set
 from coordinator.market.errors import SolverError
 from tests.gridaccord.markets.support.markets import Market, hourly, market_of
 from tests.gridaccord.markets.support.payers import TWO_REGIONS, unit
@@ -199,13 +200,14 @@ def test_a_solver_that_has_not_converged_gives_no_result_and_names_its_status(mo
     settings = clarabel.DefaultSettings()
     settings.max_iter = 1
     monkeypatch.setattr(clarabel, "DefaultSettings", lambda: settings)
+    monkeypatch.setattr(active_set, "_MOST_STEPS_PER_COLUMN", 0)
     with pytest.raises(SolverError, match=r"Clarabel has found no optimum .* \(status MaxIterations\)"):
         with_losses(52.5, 10).with_keys(**keys).study().simulate()
 
 
-@pytest.mark.parametrize(("coupled", "attempts"), [(True, [0.99, 0.9]), (False, [0.99, 0.99, 0.9])])
-def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypatch, coupled, attempts):
-    """The direct clearing begins with a hasty attempt."""
+@pytest.mark.parametrize("coupled", [True, False])
+def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypatch, coupled):
+    """If the direct clearing finds no optimum, it leaves the interval to the coupling."""
     expected = with_losses(52.5, 10).study().simulate().prices
     solver = clarabel.DefaultSolver
     shares = []
@@ -217,6 +219,7 @@ def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypat
         return solver(*arguments)
 
     monkeypatch.setattr(clarabel, "DefaultSolver", failing_at_first)
+    monkeypatch.setattr(active_set, "_MOST_STEPS_PER_COLUMN", 0)
     prices = with_losses(52.5, 10).study().simulate(coupled=coupled).prices
     assert prices.to_numpy() == pytest.approx(expected.to_numpy(), abs=0.005)
-    assert shares[: len(attempts)] == attempts
+    assert shares[:2] == [0.99, 0.9]
