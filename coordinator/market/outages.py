@@ -37,6 +37,7 @@ from topology.dc import (
     splitting_branches,
     splitting_sets,
 )
+from topology.grid import AFTER_OUTAGE
 from topology.lost_infeed import Graph, LostInfeed, lost_infeeds
 from topology.pickup import NO_SHARES
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
@@ -69,7 +70,8 @@ class OutageLimits(Limits):
     Both sides of each row are multiplied by its `weight`, which is 1 by default. A responder's room has a smaller one,
     so that missing room costs less than an overload. `shadow_price` and `violation_w` belong to the multiplied row.
 
-    `kept_w` is a constant in the flow after the outage: its last known part from inside an excluded region.
+    A limit that `is_kept` has the constant `kept_w` in place of an outage: the last known change of the flow after
+    those of excluded regions. Its `outage` repeats its line, with the factor 0.
     """
 
     line: IntArray
@@ -141,6 +143,20 @@ class OutageLimits(Limits):
         """True for each limit on the room of a responder."""
         return np.asarray(self.weight != _WHOLE)
 
+    @property
+    def is_kept(self) -> BoolArray:
+        return np.asarray((self.line == self.outage) & (self.factor == 0) & ~self.is_joint)
+
+    @property
+    def is_priced_room(self) -> BoolArray:
+        return np.asarray(self.is_room & (self.shadow_price != 0))
+
+    @property
+    def failing_for_room(self) -> list[int]:
+        """The lines after whose outage the room of a responder has a price, in ascending order."""
+        rows = np.flatnonzero(self.is_priced_room & ~self.is_kept).tolist()
+        return sorted({line for row in rows for line in self.failing(row)})
+
     def is_room_too_dear(self, rules: MarketRules) -> bool:
         """Return whether the room of one responder has a price above half the value of lost load.
 
@@ -196,6 +212,9 @@ class OutageLimits(Limits):
 
     def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
         branch = network.branch_ids[self.line[row]]
+        if self.is_kept[row]:
+            kind = ROOM if any(terminal.id == branch for terminal in network.terminals) else "outage"
+            return kind, f"branch {branch} after an outage in an excluded region"
         if self.weight[row] == _WHOLE:
             return "outage", f"branch {branch} after the outage of {self.outage_name(row, network)}"
         unit = next(terminal.element for terminal in network.terminals if terminal.id == branch)
@@ -268,7 +287,8 @@ class OutageLimits(Limits):
     def certified_gap(self, flow_w: IntArray, security: Security, labels: Sequence[str], rules: MarketRules) -> int:
         """Check these limits in integers, and return their part of the welfare gap. Raises CertificateError."""
         label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage] & ~self.is_joint
-        refuse_first("range", is_foreign | (self.line == self.outage), label, "is no limit of this market")
+        is_foreign = (is_foreign | (self.line == self.outage)) & ~(self.is_kept & self.is_room)
+        refuse_first("range", is_foreign, label, "is no limit of this market")
         return self.gap_of_rows(flow_w, self.bounds_within(security), label, rules)
 
 
@@ -370,7 +390,7 @@ class OutageFactors:
     @classmethod
     def of(cls, network: DcNetwork) -> OutageFactors:
         """Return the factors of a whole network that has outages. Equal large networks share their work."""
-        if network.terminals and network.security is not None:
+        if network.has_pickup and network.security is not None:
             factors = cls._shared(network.with_shares(NO_SHARES))
             assert factors.pickup is not None, "a network with terminals has a pick-up"
             shares = share_at_buses(network), responding_lines(network), network.shares.room_weight
@@ -390,7 +410,7 @@ class OutageFactors:
         susceptance = network.susceptance_w_per_rad.astype(np.float64)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
-        pickup = Pickup.of(network) if network.terminals else None
+        pickup = Pickup.of(network) if network.has_pickup else None
         joints = joints_of(network, (network.from_bus, network.to_bus))
         found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints, pickup)
         # Regions may state an outage by any of its choices.
@@ -460,7 +480,7 @@ class OutageFactors:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
         label = partial(limits.label, labels=labels)
         numbers = self.numbers(limits)
-        refuse_first("outage", numbers < 0, label, "is no limit of this market")
+        refuse_first("outage", (numbers < 0) | limits.is_kept, label, "is no limit of this market")
         true, stated = self._factors_of(limits), from_fixed(np.c_[limits.factor, limits.more_factor], FACTOR_BITS)
         is_infeed = np.array([self._infeed(number) is not None for number in numbers.tolist()], dtype=np.bool_)
         refuse_first("outage", is_infeed & np.isnan(true[:, 0]), label, "is no limit of this market")
@@ -599,5 +619,5 @@ def public_name(network: DcNetwork, limits: Limits | None, row: int) -> str:
         return f"branch/{network.branch_ids[row]}"
     if isinstance(limits, OutageLimits):
         failing = "+".join(network.branch_ids[line] for line in limits.failing(row))
-        return f"{public_name(network, None, limits.line[row])}/outage/{failing}"
+        return f"{public_name(network, None, limits.line[row])}{AFTER_OUTAGE}{failing}"
     return limits.name(row, network)[1]

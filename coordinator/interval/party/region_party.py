@@ -8,11 +8,12 @@ and computes the same messages again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.border_losses import kept_tie_flows_w, with_border_losses
@@ -20,6 +21,7 @@ from coordinator.interval.party.dispatch import (
     known_prices,
     offered,
     priced,
+    room_rents_exact,
     scheduled,
     scheduled_losses,
     scheduled_voltages,
@@ -28,6 +30,7 @@ from coordinator.interval.party.dispatch import (
 )
 from coordinator.interval.party.fallback import KeptExchange, fixed_injection_w, planned_injection
 from coordinator.interval.party.sealed_start import sealed, unsealed
+from coordinator.interval.party.sold_flows import sold_flows_of
 from coordinator.interval.party.suspended_market import suspended_dispatch, suspended_schedule
 from coordinator.interval.party.suspension_terms import boundary_exports
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -41,6 +44,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     Transfer,
 )
+from coordinator.interval.statements.positions import SoldPositions
 from coordinator.interval.statements.responders import PlannedShare, responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
@@ -59,6 +63,8 @@ from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.errors import GridError
+from topology.feeder_outages import losses_at_heads
+from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, PowerRange, Responder
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
@@ -77,6 +83,14 @@ class RegionKnowledge:
     window: PublicationWindow
 
 
+def losses_of_feeders(
+    names: Iterable[str], resources: Mapping[str, Resource], stated_w: Mapping[str, PowerRange]
+) -> LossesAtHeads:
+    """Return the losses at the heads of the feeders among these resources, given those in their bids."""
+    feeders = (name for name in names if stated_w and resources[name].kind == FEEDER_KIND)
+    return losses_at_heads((resources[name].bus, stated_w.get(name)) for name in feeders)
+
+
 class RegionParty:
     """One validator's computations for its region."""
 
@@ -89,6 +103,8 @@ class RegionParty:
         self._awaits: Topic | None = None
         self._is_zero_a_price = False
         self._understudy: RegionParty | None = None
+        self._sold: SoldPositions | None = None
+        self._responders: Sequence[Responder] = ()
         self.fault = ""
         """The reason why this validator has no message, or an empty string."""
         self.abstained_in: Interval | None = None
@@ -121,7 +137,9 @@ class RegionParty:
         last_round: int = MOST_PASSES,
         last_losses: ScheduledLosses | None = None,
         planned_shares: Sequence[PlannedShare] = (),
+        lost_w: Mapping[str, PowerRange] = NO_LOSSES_AT_HEADS,
         may_rehearse: bool = False,
+        sold: SoldPositions | None = None,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -130,11 +148,12 @@ class RegionParty:
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
         `reveals_first` and `last_round`. The first round has losses like `last_losses`. If the region `may_rehearse`,
-        it asks for a round 0 in a market that gains by it.
+        it asks for a round 0 in a market that gains by it. `lost_w` has what the outages of each feeder can take.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
         self._is_zero_a_price = is_zero_a_price
+        self._sold = sold
         known = self._known
         try:
             agent = self._agent_without(ties_out)
@@ -144,7 +163,9 @@ class RegionParty:
             agent.use_rules(known.rules)
             if isinstance(agent, RegionAgent):
                 agent.expect_losses(last_losses)
-                agent.use_responders(responders_of(known.grid.network.terminals, offers, planned_shares))
+                self._responders = responders_of(known.grid.network.terminals, offers, planned_shares)
+                agent.use_responders(self._responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
+                agent.use_sale(sold and sold_flows_of(sold.power, known.grid, known.public.interconnection))
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:
@@ -181,12 +202,14 @@ class RegionParty:
         topic: Topic,
         openings: Sequence[bytes],
         committed: Mapping[int, bytes] | None = None,
+        last_outages: Mapping[int, bytes] | None = None,
         *,
         is_rehearsed: bool = False,
     ) -> None:
         """Compute the first SUBMIT message, once the COMMIT step is over. A round 0 gets a vote without hints instead.
 
-        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part.
+        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part,
+        and `last_outages` has those of the excluded regions.
         """
         if topic != self._awaits or self._agent is None:
             return
@@ -196,6 +219,8 @@ class RegionParty:
             self._agent.resume(openings)
             commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
             self._agent.close_gate(commitments)
+            if isinstance(self._agent, RegionAgent):
+                self._agent.keep_outages(last_outages or {})
             if is_rehearsed:
                 self._messages[_at(topic, Step.VOTE)] = self._agent.first_vote().SerializeToString(deterministic=True)
                 self._awaits = _at(topic, Step.VOTE)
@@ -358,15 +383,16 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing, agent.room_rents_exact())
+            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing)
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
 
-    def _schedule(
-        self, decision: Topic, transfer: Transfer, clearing: Clearing, room_rents_exact: Mapping[str, int]
-    ) -> None:
+    def _schedule(self, decision: Topic, transfer: Transfer, clearing: Clearing) -> None:
         others = priced(self._unoffered, self._offered.network, clearing)
-        rows = with_room(scheduled(self._offered, clearing), room_rents_exact, decision.interval.duration_s)
+        settled = transfer.for_positions.digest if transfer.for_positions else None
+        sold = self._sold.power if self._sold and self._sold.digest in (None, settled) else None
+        rents_exact = room_rents_exact(transfer.room, self._responders, sold)
+        rows = with_room(scheduled(self._offered, clearing), rents_exact, decision.interval.duration_s)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)

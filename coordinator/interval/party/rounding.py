@@ -15,7 +15,8 @@ from google.protobuf.message import Message
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.conduct.suspects import Suspects
 from coordinator.interval.statements.decisions import Committed
-from coordinator.interval.statements.schedules import Bill, Curve, Schedule
+from coordinator.interval.statements.letters import OwnCurve
+from coordinator.interval.statements.schedules import Bill, Schedule
 from coordinator.interval.statements.topics import Step
 from coordinator.market.coupling.wire import HUB, only, parse
 from coordinator.market.errors import ProtocolError
@@ -128,9 +129,7 @@ def _injection(message: bytes) -> Split:
     interval = only(parsed.intervals, HUB)
     injection = [*interval.injection_fine]
     interval.ClearField("injection_fine")
-    outage_flows = [*interval.outage_flow_w]
-    interval.ClearField("outage_flow_w")
-    return encoded(parsed), [(UNITS, injection), (UNITS, outage_flows)]
+    return encoded(parsed), [(UNITS, injection)]
 
 
 def _vote(message: bytes) -> Split:
@@ -140,7 +139,8 @@ def _vote(message: bytes) -> Split:
     if any(gap < 0 for gap in certificate[1]):
         raise ValueError("the gap is negative; the hub would exclude the region for it")
     prices, computed = [*interval.link_end_price], [(FLOW_UNITS, [*interval.sum_flow_fine])]
-    for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine"):
+    computed += [(UNITS, [*interval.sold_flow_w])]
+    for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine", "sold_flow_w"):
         interval.ClearField(name)
     computed += [
         (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])
@@ -153,7 +153,13 @@ def _vote(message: bytes) -> Split:
         computed.append((_FACTOR_UNITS, [infeed.centre_flow, infeed.centre_lost]))
         infeed.centre_flow = 0
         infeed.centre_lost = 0
+    if interval.HasField("last_outages"):
+        computed.append((UNITS, [*interval.last_outages.fall_w, *interval.last_outages.rise_w]))
+        interval.last_outages.ClearField("fall_w")
+        interval.last_outages.ClearField("rise_w")
+    computed.append((UNITS, [limit.kept_w for limit in interval.outage_limits]))
     for limit in interval.outage_limits:
+        limit.kept_w = int(limit.kept_w != 0)
         limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]
 
@@ -206,8 +212,9 @@ def _schedule(message: bytes) -> Split:
 
 
 def _curve(message: bytes) -> Split:
-    curve = Curve.decode(message)
-    powers_w = [curve.fixed_w, *(step.width_w for step in curve.steps)]
+    signed = OwnCurve.decode(message)
+    curve = signed.curve
+    powers_w = [curve.fixed_w, *(step.width_w for step in curve.steps), *(signed.lost_w or ())]
     prices = [step.price_micro_per_mwh for step in curve.steps]
     cost_units = GAP_UNITS // (MICRO << PRICE_BITS)
     return (), [(UNITS, powers_w), (UNITS, prices), (cost_units, [curve.fixed_cost_micro_per_h])]

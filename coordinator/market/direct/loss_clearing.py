@@ -54,6 +54,7 @@ class _Pass(NamedTuple):
     optimum: Optimum
     losses: Losses
     has_curvature: BoolArray
+    lmp: FloatArray
 
 
 class LossClearing(DirectClearing):
@@ -63,6 +64,8 @@ class LossClearing(DirectClearing):
         """`losses` has the zones."""
         super().__init__(network, rules, losses)
         self._no_losses = Losses.none_yet(losses.ends, losses.zone)
+        self._last_movers = np.zeros(0, dtype=np.int64)
+        self._last_response = np.zeros((network.branch_count, 0))
 
     def clear(
         self,
@@ -93,7 +96,7 @@ class LossClearing(DirectClearing):
         """Run Newton's method from the optimum without losses, so that no earlier interval matters. Raises SolverError.
 
         A pass needs the linear program only for the rules of ties and prices. If neither has a choice in the first
-        pass, the quadratic program continues alone until it has converged.
+        pass, the quadratic program continues alone until it has converged. If neither has one then, that is the result.
         """
         no_losses = self._no_losses
         series = CurvedLosses.none_yet(no_losses)
@@ -104,8 +107,7 @@ class LossClearing(DirectClearing):
         losses = no_losses
         lmp_at_sites = values_at_sites(self._network, lmp)
         guide = LossGuide(*offers, lmp_at_sites, self._rules.line_violation_micro_per_mwh / MICRO)
-        has_free_losses = bool((np.abs(lmp[no_losses.ends.bus]) < NEAR_PER_MWH).any())
-        needs_rules = has_free_losses or not optimum.is_unique
+        needs_rules = self._has_free_losses(lmp) or not optimum.is_unique
         curved: _Pass | None = None
         for _pass in range(MOST_PASSES):
             losses = self._solved_losses(losses, optimum)
@@ -113,18 +115,38 @@ class LossClearing(DirectClearing):
             if better is not None:
                 series = better
                 curved = self._curved_pass(offers, guide, series, optimum)
-                optimum, losses, _ = curved
+                optimum, losses, _, lmp = curved
             elif needs_rules or curved is None:
                 return self._result_with_losses(offers, optimum, lmp, flow_w, losses)
+            elif (only := self._without_choice(offers, optimum, lmp)) is not None:
+                return self._result_with_losses(offers, only, lmp, flow_w, losses)
             needs_rules |= better is None
             if not needs_rules:
-                lmp = self._lmp(optimum.duals, losses)
                 flow_w = self.flow_w(offers.site_w(optimum.accepted_w), optimum.link_w)
             elif (exact := self._exact_pass(offers, anchors, curved)) is None:
                 return None
             else:
                 optimum, lmp, flow_w = exact
         return None
+
+    def _has_free_losses(self, lmp: FloatArray) -> bool:
+        return bool((np.abs(lmp[self._no_losses.ends.bus]) < NEAR_PER_MWH).any())
+
+    def _without_choice(self, offers: _Offers, optimum: Optimum, lmp: FloatArray) -> Optimum | None:
+        """Return this optimum with fair shares, or None if a rule may choose other flows, prices or directions."""
+        is_closing = self._directions.following(optimum.link_w) is not None
+        if is_closing or optimum.overload_w.any() or self._has_free_losses(lmp):
+            return None
+        tied = self._at_their_lmp(offers.site, offers.price_per_mwh, lmp, offers.width_w > 0)
+        by_price = tied[np.argsort(offers.price_per_mwh[tied])]
+        # Equal steps at one site share without any effect on the grid.
+        if ((np.diff(offers.price_per_mwh[by_price]) < NEAR_PER_MWH) & (np.diff(offers.site[by_price]) != 0)).any():
+            return None
+        lmp_at_sites = values_at_sites(self._network, lmp)
+        if not self._program.has_unique_duals(optimum, offers.site_w(optimum.accepted_w), lmp_at_sites):
+            return None
+        self._share(*offers, optimum, tied, self._shared)
+        return optimum._replace(is_unique=True)
 
     def _exact_pass(
         self, offers: _Offers, anchors: IntArray, curved: _Pass | None = None
@@ -156,20 +178,33 @@ class LossClearing(DirectClearing):
         size_w = max(np.abs(start_w).max(initial=0), np.abs(offers.fixed_w).max(initial=0) / 16)
         curvature = Curvature(marginal, rise, self._response, size_w)
 
+        losses = series.losses
+        lmp = np.zeros(network.bus_count)
+
         def priced(duals: FloatArray, move_w: FloatArray) -> FloatArray:
-            return values_at_sites(network, self._lmp(duals, series.after_move(off_centre_w + move_w)))
+            nonlocal losses, lmp
+            losses = series.after_move(off_centre_w + move_w)
+            lmp = duals @ self._factors + self._toll_at_buses(losses)
+            return values_at_sites(network, lmp)
 
         while True:
             start = start._replace(overload_w=np.zeros(len(self._kind)))
             optimum, move_w = guide.optimum(start, self.rows, self._link_bounds_w(), curvature, priced)
             if not self.add_reached_limits(start_w + move_w):
-                return _Pass(optimum, series.after_move(off_centre_w + move_w), rise > 0)
+                return _Pass(optimum, losses, rise > 0, lmp)
 
     def _response(self, movers: IntArray) -> FloatArray:
         """Return the flows that a watt adds at each of these sorted sites. Links and then zones count as sites."""
         network = self._network
         first_link = len(network.site_ids)
         first_zone = first_link + len(network.link_ids)
+        # Only the shares of zones change from pass to pass, and most sites near their LMP stay near it.
+        is_known = np.isin(movers, self._last_movers, kind="table") & (movers < first_zone)
+        response = np.empty((network.branch_count, len(movers)), order="F")
+        response[:, is_known] = self._last_response[:, np.searchsorted(self._last_movers, movers[is_known])]
+        self._last_movers = movers
+        self._last_response = response
+        movers = movers[~is_known]
         sites, links, zones = np.split(movers, np.searchsorted(movers, [first_link, first_zone]))
         injection = np.zeros((network.bus_count, len(movers)))
         bus, column, ratio = site_entries(network, sites)
@@ -178,10 +213,8 @@ class LossClearing(DirectClearing):
         injection[network.link_to[links - first_link], column] += 1
         injection[network.link_from[links - first_link], column] -= 1
         injection[:, len(sites) + len(links) :] = -self._loss_shares[:, zones - first_zone]
-        return self._transfer.flows(injection)
-
-    def _lmp(self, duals: FloatArray, losses: Losses) -> FloatArray:
-        return np.asarray(duals @ self._factors + self._toll_at_buses(losses), dtype=np.float64)
+        response[:, ~is_known] = self._transfer.flows(injection)
+        return response
 
     def _toll_at_buses(self, losses: Losses) -> FloatArray:
         return self._transfer.congestion_prices(losses.line_toll(self._network.branch_count) / PER_MWH)

@@ -58,6 +58,7 @@ from topology.ac.feeder_rows import ROUNDING_W
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors, Security
 from topology.grid import offering_site
+from topology.lost_infeed import with_splits
 from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6
@@ -96,8 +97,6 @@ class Part:
     """The shadow price of each public sum of flows: positive at its lower limit, and negative at its upper one."""
     is_suspended: bool = False
     """If true, `suspension/prices.py` checks the prices."""
-    kept_outages: OutageLimits = NO_OUTAGE_LIMITS
-    """The limits after the outages of excluded regions. `network` has them as sums of flows."""
 
 
 class MarketFindings(NamedTuple):
@@ -278,12 +277,6 @@ class MarketChecks:
                 self._acceptance(outcome.interval, region, row, optimum, grain, miss_w)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part), miss_w)
-            self.lines.check_room(
-                outcome.interval,
-                part.network,
-                part.outages + part.kept_outages,
-                (row for *_, row in _rows(part, outcome)),
-            )
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
         if part.losses is not None:
             self._losses(part, part.losses, outcome.interval)
@@ -378,15 +371,13 @@ class MarketChecks:
                 near_w = int(own_tolerance_w(one.limit.min_w, one.limit.max_w, miss_w))
                 slack_w = max(one.beyond_w * (one.shadow_price < self._unkept_per_mwh), -one.beyond_w - near_w, 0.0)
                 self.binding.add_deviation(slack_w, interval, "", one.limit.label)
-                numbers = (
-                    one.flow_w / W_PER_MW,
-                    one.limit_w / W_PER_MW,
-                    one.shadow_price,
-                    max(one.beyond_w, 0) / W_PER_MW,
+                # A limit for the outages of an excluded region is multiplied by its weight.
+                weight = one.limit.weights[0] / (1 << WEIGHT_BITS) if one.limit.kind in ("outage", ROOM) else 1.0
+                flow_mw, limit_mw, excess_mw = (
+                    np.array([one.flow_w, one.limit_w, max(one.beyond_w, 0)]) / weight / W_PER_MW
                 )
-                # The row of a responder is multiplied by its weight, so its numbers are no MW.
-                if one.limit.kind != ROOM:
-                    self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
+                numbers = (flow_mw, limit_mw, one.shadow_price * weight, excess_mw)
+                self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
 
     def _owner(self, branch: int) -> str:
         study = self._record.study
@@ -548,7 +539,8 @@ def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutc
 
 
 def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, together: list[int]) -> Part:
-    grid, network = record.study.grid, record.study.grid.network.with_shares(outcome.shares)
+    grid = record.study.grid
+    network = grid.network.with_stated_losses(outcome.lost_w).with_shares(outcome.shares)
     regions = tuple(record.regions[number] for number in together)
     alone = list(outcome.alone)
     foreign: BoolArray = np.isin(grid.region_of_branch, alone)
@@ -577,8 +569,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     outages = outcome.outages[~foreign[outcome.outages.line]]
     sum_price = outcome.sum_price.get(None)
     # The grid of these checks lacks the outages of an excluded region, so their limits count as plain sums of flows.
-    after_foreign = np.append(foreign, False)[np.c_[outages.outage, outages.more]].any(axis=1)
-    kept = outages[after_foreign & ((outages.kept_w | outages.shadow_price) != 0)]
+    kept = outages[outages.is_kept]
     if len(kept) and sum_price is not None:
         seen = replace(seen, sums=(*seen.sums, *_as_sums(kept, network)))
         sum_price = np.append(sum_price, [*map(per_mwh, kept.shadow_price.tolist())])
@@ -595,15 +586,14 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     closed = np.delete(np.arange(network.branch_count), opened)
     return Part(
         name="coupled regions",
-        network=seen.without_branches(opened),
+        network=with_splits(seen.without_branches(opened)) if opened.size else seen,
         buses=np.arange(network.bus_count),
         branches=closed,
         regions=regions,
         injection_w=injection if outcome.losses is None else injection - outcome.losses.bus_w,
         exchange_w=held,
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
-        outages=outages[~after_foreign].on_lines(closed),
-        kept_outages=kept.on_lines(closed),
+        outages=outages[~outages.is_kept].on_lines(closed),
         losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
         sum_price=sum_price,
     )

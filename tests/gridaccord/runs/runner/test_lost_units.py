@@ -97,6 +97,36 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
+@pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}"])
+@pytest.mark.parametrize("stages", [{}, {"day_ahead": True}], ids=str)
+@pytest.mark.parametrize("how", ["named", "selected"])
+@pytest.mark.parametrize("line", ["tie", "valley", "cable"])
+def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_path, line, how, stages):
+    """Each line has a twin. While one twin is switched off, the import is again at most the 400 MW of gas.
+
+    Hydro consists of six blocks without a share, so their own outages need less room than that.
+    """
+    twins = "".join(f"\nsecond-{row}" for row in EXPORT["branches"].splitlines()[1:])
+    blocks = [f"hydro{number}" for number in range(6)]
+    case = EXPORT | hours(3, ("demand:south", 500))
+    case["branches"] += twins
+    case["units"] = case["units"].replace("hydro,dam,0,900,3", "\n".join(f"{one},dam,0,100,0" for one in blocks))
+    case["cost_polynomials"] = case["cost_polynomials"].replace("hydro,0,10", ",0,10\n".join(blocks) + ",0,10")
+    fault = {"kind": "line_outage", "region": "coast" if line == "cable" else "hills", "line": f"second-{line}"}
+    security = [line] if how == "named" else ["n-1", "units"]
+    result = run(
+        tmp_path,
+        case,
+        security=security,
+        faults=[fault | {"interval": 1}],
+        devices={"meters": 12, "flexible_share": 0},
+        **stages,
+    )
+    assert result.dispatch["oil"].tolist() == pytest.approx([0, 100, 0], abs=1e-3)
+    assert result.prices["south"].tolist() == pytest.approx([10, 80, 10], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
 def test_units_in_two_regions_fail_together(tmp_path):
     """Gas can replace 200 MW of coal and wind together. Wind makes 120 MW, coal 80, and oil the other 100."""
     case = RING | {
@@ -165,6 +195,79 @@ def test_a_responder_keeps_room_for_the_loss_of_a_unit_in_an_excluded_region(tmp
     }
     result = without_the_coast(tmp_path, case)
     assert result.dispatch["hydro"].tolist() == pytest.approx([150] * 3, abs=1e-3)
+
+
+RISING = ROW | {
+    "cost_polynomials": ROW["cost_polynomials"].replace("coal,0,20", "coal,0,5"),
+    "series": "time,demand:middle\n" + "".join(f"2030-01-01T0{at}:00Z,{mw}\n" for at, mw in enumerate((50, 280, 320))),
+}
+"""The line is nearly idle as long as the coast takes part, so no limit is active when it falls silent."""
+
+
+@pytest.mark.heavy(keep=["held", "day_ahead"])
+@pytest.mark.parametrize(
+    "keys",
+    [{}, {"day_ahead": True}, {"market": {"fallback": "zero_exchange"}}],
+    ids=["held", "day_ahead", "zero_exchange"],
+)
+def test_a_limit_that_was_not_active_holds_for_as_long_as_the_exclusion(tmp_path, keys):
+    result = without_the_coast(tmp_path, RISING, **keys)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([50, 210, 210], abs=1e-3)
+    assert result.prices.iloc[2][["north", "middle"]].tolist() == pytest.approx([10, 60], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_a_private_line_keeps_the_bound_on_the_largest_loss_of_an_excluded_region(tmp_path):
+    """The coast has never seen the line. Its 200 MW are rounded up to a power of 1.1, and the line gets 3/4 of them."""
+    result = without_the_coast(
+        tmp_path, RISING | {"buses": ROW["buses"].replace("north,hills", "north,plain") + "\nisle,sea,0"}
+    )
+    hydro_mw = 360 - 0.75 * 1.1**201 / 1e6
+    assert result.dispatch["hydro"].tolist() == pytest.approx([50, hydro_mw, hydro_mw], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_the_others_take_over_the_shares_of_an_excluded_region(tmp_path):
+    """Oil had picked up half of coal's loss. Now hydro keeps room for three quarters, and not for three eighths."""
+    case = ROW | {
+        "units": ROW["units"].replace("900,3", "300,3") + "\noil,south,0,200,4",
+        "branches": ROW["branches"].replace("300,360", "900,900"),
+        "cost_polynomials": ROW["cost_polynomials"] + "\noil,0,90",
+    }
+    result = without_the_coast(tmp_path, case)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([225, 150, 150], abs=1e-3)
+    assert not result.security.violations.secured.any()
+
+
+def test_a_margin_that_a_responder_cannot_keep_sets_no_penalty_price(tmp_path):
+    """Oil had picked up most of coal's 200 MW. Hydro alone has room for only 150 MW, even if it stops."""
+    units = "hydro,north,0,150,1\ngas,middle,0,400,0\ncoal,south,0,200,0\noil,south,0,200,3"
+    case = ROW | {"units": ROW["units"].partition("hydro")[0] + units}
+    case["cost_polynomials"] += "\noil,0,90"
+    result = without_the_coast(tmp_path, case)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([100, 0, 0], abs=0.05)
+    assert result.prices.to_numpy().max() == pytest.approx(60, abs=1e-3)
+    assert result.totals["extra_payments_eur"] <= 3 * 50 * 150 + 0.1
+    assert result.security.violations.query("secured").excess_mw.tolist() == pytest.approx([50, 50], abs=0.05)
+
+
+def test_a_line_stays_free_for_the_loop_flow_through_an_excluded_region(tmp_path):
+    """A quarter of hydro's power passes the coast. After an outage there, the line carries all, and may have 320 MW."""
+    loop = "".join(
+        f"\n{ends.replace(',', '-')},{ends},0,0.1,900,900" for ends in ("north,pier", "pier,port", "port,south")
+    )
+    case = hours(3, ("demand:south", 400)) | {
+        "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,hills,400\npier,coast,0\nport,coast,0\nisle,sea,0",
+        "branches": LINES + "line,north,south,0,0.1,320,320" + loop,
+        "units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ngas,south,0,400\noil,pier,0,10",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\noil,0,90",
+    }
+    fault = {"kind": "silent", "region": "coast", "interval": 1, "intervals": 2}
+    result = run(tmp_path, case, security=["pier-port"], faults=[fault])
+    assert result.dispatch["hydro"].tolist() == pytest.approx([320] * 3, abs=1e-3)
+    (limit, _) = result.tables["limits"].to_pylist()
+    assert limit["name"] == "branch line after an outage in an excluded region"
+    assert (limit["flow_mw"], limit["shadow_price_eur_per_mwh"]) == pytest.approx((240, 50 / 0.75), abs=1e-2)
 
 
 def test_the_limit_on_a_kept_exchange_sets_no_penalty_price(tmp_path):
