@@ -212,13 +212,15 @@ class Study:
 
         `weather` is as for `adequacy`, and may have `weights`. The years run in Ray actors at `address`, or on this
         machine. One year, or `workers=1`, needs no Ray. The folder `output` keeps each round, so that `resume` can
-        continue there. `Study(result.scenario)` has the chosen sizes.
+        continue there, and gets the page `plan.html`. `Study(result.scenario)` has the chosen sizes.
         """
+        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.sizing.choosing import choose_sizes
 
         self._check_resumable(output, resume=resume)
         tasks = TaskOptions(_say_in_terminal, address, workers, resume)
-        result = choose_sizes(self.scenario, self.case, None if output is None else Path(output), tasks, weather)
+        folder = None if output is None else Path(output)
+        result = choose_sizes(self.scenario, self.case, folder, tasks, weather, write_plan)
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
         return result
@@ -247,6 +249,7 @@ class Study:
         The other arguments are those of `simulate`.
         """
         from gridaccord.report.compare.benefit import write_benefit
+        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
@@ -255,7 +258,14 @@ class Study:
         tasks = TaskOptions(_say_in_terminal, address, workers, resume)
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
             result = value_changes(
-                self.scenario, self.case, Path(path), tasks, weather=weather, costs=costs, take_out=take_out
+                self.scenario,
+                self.case,
+                Path(path),
+                tasks,
+                weather=weather,
+                costs=costs,
+                take_out=take_out,
+                write_page=None if output is None else write_plan,
             )
         if output is not None:
             write_benefit(result, Path(output))

@@ -94,20 +94,31 @@ def study(
     path = output or new_results_folder(settings.name)
     tasks = TaskOptions(say, address, workers, resume)
     if benefit:
+        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
         costs = costs_of(*money)
         with _writing(path, say):
-            result = value_changes(settings, source.case, path, tasks, weather=weather, costs=costs, take_out=take_out)
+            result = value_changes(
+                settings,
+                source.case,
+                path,
+                tasks,
+                weather=weather,
+                costs=costs,
+                take_out=take_out,
+                write_page=write_plan,
+            )
         _show_benefit(result, path, as_json=as_json, details=details)
         settings.strictness.check(result.diagnostics, result)
         return
     if settings.lacks_sizes:
+        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.sizing.choosing import choose_sizes
 
         with _writing(path, say):
-            sizing = choose_sizes(settings, source.case, path, tasks, weather)
+            sizing = choose_sizes(settings, source.case, path, tasks, weather, write_plan)
         _show_sizing(sizing, path, as_json=as_json, details=details)
         settings.strictness.check(sizing.diagnostics, sizing)
         return
@@ -182,13 +193,15 @@ def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
 
 
 def _show_sizing(sizing: Sizing, folder: Path, *, as_json: bool, details: bool) -> None:
+    from gridaccord.report.compare.plan import PAGE
     from gridaccord.report.compare.sizing import size_sections
     from gridaccord.studies.sizing.choosing import SIZED_SCENARIO, period_scenario
 
     warnings = _warned(sizing.diagnostics, details=details)
     sized = str(folder / SIZED_SCENARIO)
     if as_json:
-        echo(json_text(sizing.summary() | {"folder": str(folder), "scenario": sized}, indent=2, allow_nan=False))
+        files = {"folder": str(folder), "scenario": sized, "page": str(folder / PAGE)}
+        echo(json_text(sizing.summary() | files, indent=2, allow_nan=False))
         return
     last_line = f"scenario with these sizes: {sized}"
     if sizing.scenarios:
@@ -198,7 +211,7 @@ def _show_sizing(sizing: Sizing, folder: Path, *, as_json: bool, details: bool) 
         *size_sections(sizing),
         *remark_sections([remark for remark in sizing.diagnostics if remark.is_note]),
         warned_section(warnings),
-        whole([last_line]),
+        whole([f"page: {folder / PAGE}", last_line]),
     ]
     show_screen(sections, details=details)
 
@@ -244,10 +257,12 @@ def _show_years(
 
 def _show_benefit(result: Benefit, folder: Path, *, as_json: bool, details: bool) -> None:
     from gridaccord.report.compare.benefit import benefit_sections, write_benefit
+    from gridaccord.report.compare.plan import PAGE
 
     page = write_benefit(result, folder)
     warnings = _warned(result.diagnostics, details=details)
     if as_json:
         echo(json_text(result.summary() | {"folder": str(folder), "page": str(page)}, indent=2, allow_nan=False))
     else:
-        show_screen([*benefit_sections(result, warnings), whole([f"page: {page}"])], details=details)
+        pages = [f"page of the plan: {folder / PAGE}"] * bool(result.sizing) + [f"page: {page}"]
+        show_screen([*benefit_sections(result, warnings), whole(pages)], details=details)

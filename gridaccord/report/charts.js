@@ -251,12 +251,13 @@ function ramp(low, high, unit) {
 }
 
 // One horizontal bar for each row, with positive parts to the right, negative ones to the left, and a mark at their sum.
-// Rows: {name, parts: [{name, color, value}]}.
-function divergingBars(rows, format, width) {
+// Rows: {name, parts: [{name, color, value}]}. Unless it `isCentred`, zero leaves just the room that the negative parts need.
+function divergingBars(rows, format, width, { title = "received and paid by area", isCentred = true } = {}) {
   const sums = rows.flatMap((row) => [1, -1].map((sign) => row.parts.reduce((total, part) => total + Math.max(0, sign * part.value), 0)));
   const most = Math.max(...sums, 1e-9), left = 96, height = 34;
-  const x = (value) => left + ((width - left - 14) / 2) * (1 + value / most);
-  const root = svg("svg", { viewBox: `0 0 ${width} ${rows.length * height + 8}`, role: "img", "aria-label": "received and paid by area; the table below has the values" });
+  const [above, below] = [0, 1].map((side) => (isCentred ? most : Math.max(1e-9 * !side, ...sums.filter((_, at) => at % 2 === side))));
+  const x = (value) => left + ((width - left - 14) * (value + below)) / (above + below);
+  const root = svg("svg", { viewBox: `0 0 ${width} ${rows.length * height + 8}`, role: "img", "aria-label": `${title}; the table below has the values` });
   root.append(svg("line", { x1: x(0), x2: x(0), y1: 0, y2: rows.length * height, stroke: "var(--soft)" }));
   rows.forEach((row, number) => {
     const y = number * height + 6, at = { up: 0, down: 0 };

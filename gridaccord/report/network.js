@@ -1,11 +1,8 @@
 // The grid bus by bus, and the AC check.
 
-const NETWORK = DATA.network;
 const BUS_PRICES = new Map(DATA.buses.map((one) => [one.bus, one]));
-const MOST_NAMED = 150, WORST_LISTED = 8;
+const WORST_LISTED = 8;
 const LINK_DASHES = "7 3 2 3";
-const lowest = (values) => values.filter(known).reduce((one, other) => Math.min(one, other), Infinity);
-const highest = (values) => values.filter(known).reduce((one, other) => Math.max(one, other), -Infinity);
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
 
 const MARKET_VIEW = {
@@ -19,35 +16,12 @@ const AC_VIEW = {
   power: (line) => line.ac?.apparent_mva[chosen], loading: (line) => line.ac?.loading[chosen], full: (line) => line.ac?.violated[chosen],
 };
 
-function withTip(element, title, rows) {
-  element.addEventListener("pointermove", (event) => showTip(event, title, rows()));
-  element.addEventListener("pointerleave", hideTip);
-  return element;
-}
-
-// The pixel of each bus. Buses at the same place, such as those of one substation, form a small spiral.
-function busPixels(width, radius) {
-  const margin = 36, [wide, high] = [0, 1].map((axis) => highest(NETWORK.buses.map((bus) => bus.spot[axis])) || 1e-9);
-  const scale = Math.min((width - 2 * margin) / wide, Math.min(640, 220 + 6 * NETWORK.buses.length) / high), crowds = new Map();
-  const at = new Map(NETWORK.buses.map(({ bus, spot }) => {
-    const [x, y] = [width / 2 + (spot[0] - wide / 2) * scale, margin + spot[1] * scale];
-    const cell = String([x, y].map((value) => Math.round(value / radius))), before = crowds.get(cell) || 0, far = 2 * radius * Math.sqrt(before);
-    crowds.set(cell, before + 1);
-    return [bus, [x + far * Math.cos(2.4 * before), y + far * Math.sin(2.4 * before)]];
-  }));
-  return { at, height: high * scale + 2 * margin };
-}
-
-// Parallel circuits bend apart.
 function drawBranches(view, at, radius) {
-  const most = Math.max(1e-9, highest(NETWORK.branches.map((line) => Math.abs(view.power(line) || 0)))), circuits = new Map();
+  const most = Math.max(1e-9, highest(NETWORK.branches.map((line) => Math.abs(view.power(line) || 0)))), curve = branchCurves(at, radius);
   return NETWORK.branches.map((line) => {
-    const ends = [line.from_bus, line.to_bus].sort(), [one, other] = ends.map((bus) => at.get(bus)), key = JSON.stringify(ends), before = circuits.get(key) || 0;
-    circuits.set(key, before + 1);
-    const [dx, dy] = [other[0] - one[0], other[1] - one[1]], bend = ((-1) ** before * Math.ceil(before / 2) * 2 * radius) / (Math.hypot(dx, dy) || 1);
     const loading = view.loading(line), level = view.full(line) ? 3 : loading >= 0.9 ? 2 : loading >= 0.6 ? 1 : 0;
     return withTip(svg("path", {
-      d: `M${one}Q${one[0] + dx / 2 - dy * bend} ${one[1] + dy / 2 + dx * bend} ${other}`, fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
+      d: curve(line), fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
       "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": line.is_link ? LINK_DASHES : view.power(line) ? null : "4 4",
     }), `${line.is_link ? "link" : "line"} ${branchName(line)}`, () => [
       ["market", `${powerText(line.flow_mw[chosen], 1)} · ${percent(share(line, chosen))}`],
@@ -56,14 +30,14 @@ function drawBranches(view, at, radius) {
 }
 
 function drawNetwork(view, width) {
-  const count = NETWORK.buses.length, radius = Math.min(8, Math.max(2, width / 18 / Math.sqrt(count))), { at, height } = busPixels(width, radius);
+  const radius = busRadius(width), { at, height } = busPixels(width, radius);
   const now = NETWORK.buses.map((bus) => view.values(bus)[chosen]), [low, high] = [lowest(now), highest(now)];
   const buses = NETWORK.buses.map((bus, index) => {
     const [x, y] = at.get(bus.bus), { region, lmp } = BUS_PRICES.get(bus.bus);
     return withTip(svg("g", { "data-bus": bus.bus }, [
       view.marked(bus) ? svg("circle", { cx: x, cy: y, r: radius + 4, fill: "none", stroke: "var(--bad)", "stroke-width": 2 }) : [],
       svg("circle", { cx: x, cy: y, r: radius, stroke: "var(--soft)", fill: known(now[index]) ? `rgb(${heat((now[index] - low) / (high - low || 1))})` : "var(--card)" }),
-      count <= Math.min(MOST_NAMED, width / 8) ? svg("text", { x, y: y - radius - 5, "text-anchor": "middle", class: "soft halo" }, bus.bus.length > 12 ? `${bus.bus.slice(0, 11)}…` : bus.bus) : [],
+      busLabel(bus.bus, x, y - radius - 5, width),
     ]), `bus ${bus.bus}, ${area(region)}`, () => [["price", `${euros(lmp[chosen])} ${PER_MWH}`], ...(bus.ac ? [["voltage", `${number(bus.ac.voltage_pu[chosen], 3)} pu`]] : [])]);
   });
   document.getElementById("network-slider").value = chosen;
@@ -79,10 +53,10 @@ function drawNetwork(view, width) {
 
 function showNetwork() {
   if (!NETWORK) return dropSection("buses");
-  const slider = document.getElementById("network-slider"), others = NETWORK.buses.length - NETWORK.located;
+  const slider = document.getElementById("network-slider");
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
-  put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `; ${plural(others, "bus has none and is", "buses have none and are")} drawn beside a neighbour` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
+  put("network-note", placesNote(),
     " The width of a line shows its flow, and the colour its loading.",
     !DATA.ac && DATA.bidding?.feeders.some((feeder) => !feeder.series) ? " The feeders are too many to draw here." : "");
   choices("network-choice", [...(DATA.ac ? [AC_VIEW] : []), MARKET_VIEW].map((view) => [view.name, () => fit("network", (width) => drawNetwork(view, width))]));

@@ -32,7 +32,7 @@ from gridaccord.studies.parts import jobs
 from gridaccord.studies.sizing.journal import Journal
 
 HERE = Path(__file__).resolve().parent
-LEFT_OUT = ("keys", "tls", "authority", "report.html", "benefit.html")
+LEFT_OUT = ("keys", "tls", "authority", "report.html", "benefit.html", "plan.html")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 FINISHED_RUNS = ("run", "voltage", "copies", "parts", "notebook")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite")

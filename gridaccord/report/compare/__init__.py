@@ -8,5 +8,6 @@ figures   the figures of each run or study, from its tables
 sweeps    the figures of a sweep, with its parameters
 page      the page, with the style and the charts of the report
 sizing    the chosen sizes of candidates as tables
+plan      the page of a search for sizes
 benefit   the lines and the page of `study --benefit`
 """

@@ -9,7 +9,8 @@ from typing import NamedTuple
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.figures.definitions import FIGURES, MONEY
 from gridaccord.report.compare.gains import aligned, digits_within, gain_rows, rounded
-from gridaccord.report.compare.sizing import gap_text, size_rows, size_sections
+from gridaccord.report.compare.plan import write_plan
+from gridaccord.report.compare.sizing import size_figures, size_sections
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.page import filled
 from gridaccord.screen import Priority, Section, doubt_section, remark_sections, table_section, warned_section
@@ -38,7 +39,7 @@ class _Stated(NamedTuple):
 
 
 def write_benefit(benefit: Benefit, folder: Path) -> Path:
-    """Write the summary and the page, and return the path of the page."""
+    """Write the summary and the page, and return the path of the page. The page of a search gets the gains too."""
     summary = benefit.summary()
     replace_file(folder / SUMMARY, json_text(summary, indent=2, allow_nan=False).encode() + b"\n")
     document = summary | {
@@ -58,12 +59,13 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
             _year(benefit, year): gain_rows(by_region, benefit.years["benefit_error"][year])
             for year, by_region in summary["regions_by_year"].items()
         },
-        "size_rows": size_rows(benefit.sizing) if benefit.sizing else [],
-        "gap": gap_text(benefit.sizing.gap) if benefit.sizing else "",
+        **(size_figures(benefit.sizing) if benefit.sizing else {}),
         # The notes stand beside the errors.
         **page_diagnostics(diagnostic for diagnostic in benefit.diagnostics if not diagnostic.is_note),
     }
     replace_file(folder / PAGE, filled("gridaccord.report.compare", "benefit.html", document).encode())
+    if benefit.sizing:
+        write_plan(benefit.sizing, folder, benefit)
     return folder / PAGE
 
 

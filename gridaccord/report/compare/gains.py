@@ -24,14 +24,34 @@ def regions_with_other_loads(base: RegionTotals, variant: RegionTotals) -> list[
 
 
 def gain_rows(by_region: Gains, error: float = 0.0) -> list[list[str]]:
-    """Return a table of texts: the headings, a row for each region, and the sums. `error` limits the digits."""
-    digits = min(digits_within(error), 0)
-    amounts = [(region, [*of_groups.values()]) for region, of_groups in by_region.items()]
-    amounts.append(("all regions", [sum(of_groups[group] for of_groups in by_region.values()) for group in GROUPS]))
+    """Return a table of texts: the headings, a row for each region, and the sums. `error` limits the digits.
+
+    All rows and columns add up as they are shown.
+    """
+    step = 10.0 ** -min(digits_within(error), 0)
+    columns = [[of_groups[group] for of_groups in by_region.values()] for group in GROUPS]
+    sums = apportioned([sum(column) for column in columns], step)
+    shown = [[*apportioned(column, step, total), total] for column, total in zip(columns, sums, strict=True)]
     return [
         ["region", *(group.replace("_", " ") for group in GROUPS), "together"],
-        *([name, *(_signed(round(gain, digits)) for gain in (*row, sum(row)))] for name, row in amounts),
+        *(
+            [name, *map(_signed, (*row, sum(row)))]
+            for name, *row in zip([*by_region, "all regions"], *shown, strict=True)
+        ),
     ]
+
+
+def apportioned(parts: Sequence[float], step: float, total: float | None = None) -> list[float]:
+    """Round the parts to multiples of `step`, so that they add up to `total`, or else to their rounded sum.
+
+    The parts with the largest remainders are rounded up, and all others down.
+    """
+    counts = [floor(part / step) for part in parts]
+    missing = round((sum(parts) if total is None else total) / step) - sum(counts)
+    by_remainder = sorted(range(len(parts)), key=lambda place: counts[place] - parts[place] / step)
+    for place in by_remainder[: max(missing, 0)]:
+        counts[place] += 1
+    return [count * step for count in counts]
 
 
 def _signed(amount: float) -> str:

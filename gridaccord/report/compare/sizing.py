@@ -1,29 +1,73 @@
-"""The chosen sizes as tables of texts, for the terminal and for the page of a benefit."""
+"""The chosen sizes as tables of texts, for the terminal and for the pages of a plan and of its benefit."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import Any
+from math import floor, log10
+from typing import Any, NamedTuple
 
-from gridaccord.report.compare.gains import aligned
+from gridaccord.report.compare.gains import aligned, apportioned
 from gridaccord.screen import Section, labelled, table_section, whole
+from gridaccord.studies.sizing.projects import Project
 from gridaccord.studies.sizing.result import Sizing
 from gridaccord_base.grouping import grouped
+
+NO_FIGURE = "\N{EN DASH}"
+_MONEY_DIGITS = 6
+"""No search is more exact than this."""
+_SOLVER_SHARE = 1e-9
+"""The solver's own rounding may have raised a lower bound by this share."""
+
+
+class RoundedCosts(NamedTuple):
+    """The costs of a plan in multiples of `step`. All parts add up to their total, and the bound is rounded down.
+
+    `periods` has the yearly cost of operation and of new capacity, and the present value, of each period.
+    """
+
+    step: float
+    total: float
+    operation: float
+    investment: float
+    lower_bound: float
+    candidates: Mapping[str, float]
+    periods: Sequence[tuple[float, float, float]]
+
+    @staticmethod
+    def of(sizing: Sizing) -> RoundedCosts:
+        costs = sizing.candidates["cost"]
+        # New capacity keeps its digits beside a far larger cost of operation.
+        step = _step(min(filter(None, (abs(sizing.total_cost), costs.abs().sum())), default=0.0))
+        operation, investment = apportioned([sizing.operating_cost, sizing.investment_cost], step)
+        total = operation + investment
+        lower_bound = floor((sizing.lower_bound - _SOLVER_SHARE * abs(sizing.lower_bound)) / step) * step
+        candidates = dict(zip(costs.index, apportioned(costs.tolist(), step, investment), strict=True))
+        rows = sizing.periods.to_dict("records")
+        yearly = [(row["operating_cost"], row["investment_cost"]) for row in rows]
+        values = apportioned([row["weight"] * sum(own) for row, own in zip(rows, yearly, strict=True)], step, total)
+        periods = []
+        for parts, value in zip(yearly, values, strict=True):
+            of_operation, of_capacity = apportioned(parts, min(step, _step(max(map(abs, parts)))))
+            periods.append((of_operation, of_capacity, value))
+        return RoundedCosts(step, total, operation, investment, lower_bound, candidates, periods)
+
+    def rounded(self, amount: float) -> float:
+        return round(amount / self.step) * self.step
+
+
+def _step(amount: float) -> float:
+    return 10.0 ** max(floor(log10(max(amount, 1.0))) + 1 - _MONEY_DIGITS, 0)
 
 
 def size_sections(sizing: Sizing) -> Iterator[Section]:
     """Yield the costs, and then the table of the candidates."""
     currency = sizing.currency
-    mean = f", as the mean of {len(sizing.years)} weather years" if len(sizing.years) > 1 else ""
-    span = f" in {sizing.hours:,g} h{mean}"
-    if not sizing.periods.empty:
-        last_year = sizing.periods.index[-1] + sizing.periods["years"].iloc[-1] - 1
-        span = f", as the present value of {sizing.periods.index[0]} to {last_year}"
+    costs = RoundedCosts.of(sizing)
     figures = {
-        "total cost": f"{_money(sizing.total_cost)} {currency}{span}",
-        "of new capacity": f"{_money(sizing.investment_cost)} {currency}",
-        "gap": f"{gap_text(sizing.gap)}; no sizes cost less than {_money(sizing.lower_bound)} {currency}",
+        "total cost": f"{money_text(costs.total)} {currency}{' ' if sizing.periods.empty else ', '}{span_text(sizing)}",
+        "of new capacity": f"{money_text(costs.investment)} {currency}",
+        "gap": f"{gap_text(sizing.gap)}; no sizes cost less than {money_text(costs.lower_bound)} {currency}",
     }
     yield whole(labelled(figures))
     rows = [row[:5] for row in size_rows(sizing)] if sizing.periods.empty else pathway_rows(sizing)
@@ -32,16 +76,46 @@ def size_sections(sizing: Sizing) -> Iterator[Section]:
         yield table_section(aligned(alternative_rows(sizing), text_columns=1))
 
 
+def size_figures(sizing: Sizing) -> dict[str, Any]:
+    """Return the data of `sizes.js`."""
+    return {
+        "size_rows": size_rows(sizing),
+        "investment": RoundedCosts.of(sizing).investment,
+        "unbuilt_rows": _unbuilt_rows(sizing),
+        "gap": gap_text(sizing.gap),
+    }
+
+
+def span_text(sizing: Sizing) -> str:
+    """Return the time for which the costs count."""
+    if sizing.periods.empty:
+        return f"in {sizing.hours:,g} h" + f", as the mean of {len(sizing.years)} weather years" * (
+            len(sizing.years) > 1
+        )
+    last_year = sizing.periods.index[-1] + sizing.periods["years"].iloc[-1] - 1
+    return f"as the present value of {sizing.periods.index[0]} to {last_year}"
+
+
 def pathway_rows(sizing: Sizing) -> list[list[str]]:
     """Return a column for each period. The rows have its yearly costs, and then the size of each candidate."""
-    periods = sizing.periods
-    rows = [["period", *map(str, periods.index)]]
-    for label, column in (("operation", "operating_cost"), ("new capacity", "investment_cost")):
-        rows.append([f"{label} ({sizing.currency} a year)", *map(_money, periods[column])])
+    headings, *capacities = capacity_rows(sizing)
+    periods = RoundedCosts.of(sizing).periods
+    costs = (
+        [f"{label} ({sizing.currency} a year)", *(money_text(period[column]) for period in periods)]
+        for column, label in enumerate(("operation", "new capacity"))
+    )
+    return [headings, *costs, *capacities]
+
+
+def capacity_rows(sizing: Sizing) -> list[list[str]]:
+    """Return the headings, and the size of each candidate in each period. Without periods, there are no rows."""
+    if sizing.periods.empty:
+        return []
+    rows = [["period", *map(str, sizing.periods.index)]]
     sizes = sizing.pathway["size"].to_dict()
-    for candidate in _dearest_first(sizing):
-        own = (sizes.get((year, candidate["id"]), 0.0) for year in periods.index)
-        rows.append([_name(candidate), *(f"{_size(size)} {candidate['unit']}" for size in own)])
+    for candidate in dearest_first(sizing):
+        own = (sizes.get((year, candidate["id"]), 0.0) for year in sizing.periods.index)
+        rows.append([candidate_name(candidate), *(f"{size_text(size)} {candidate['unit']}" for size in own)])
     return rows
 
 
@@ -53,15 +127,15 @@ def alternative_rows(sizing: Sizing) -> list[list[str]]:
         rows.append([name])
         for row in own:
             more = (row["total_cost"] - sizing.total_cost) / (abs(sizing.total_cost) or 1.0)
-            rows[-1] += (f"{_size(row['size'])} {' and '.join(sorted(units))}", f"{100 * more:z.2f} %")
+            rows[-1] += (f"{size_text(row['size'])} {' and '.join(sorted(units))}", f"{100 * more:z.2f} %")
     return [row for row in rows if len(row) == len(rows[0])]
 
 
-def _dearest_first(sizing: Sizing) -> list[dict[str, Any]]:
+def dearest_first(sizing: Sizing) -> list[dict[str, Any]]:
     return sorted(sizing.summary()["candidates"], key=lambda candidate: -abs(candidate["cost"]))
 
 
-def _name(candidate: Mapping[str, Any]) -> str:
+def candidate_name(candidate: Mapping[str, Any]) -> str:
     return f"{'store' if candidate['kind'] == 'energy' else candidate['kind']} {candidate['id']}"
 
 
@@ -79,28 +153,52 @@ def size_rows(sizing: Sizing) -> list[list[str]]:
             "income per unit",
         ]
     ]
-    for candidate in _dearest_first(sizing):
+    costs = RoundedCosts.of(sizing)
+    unbuilt = _unbuilt_lines(sizing)
+    for candidate in dearest_first(sizing):
         unit = candidate["unit"]
+        has_income = candidate["id"] not in unbuilt
         rows.append(
             [
-                _name(candidate),
-                *(f"{_size(candidate[key])} {unit}" for key in ("existing", "size")),
-                *(_money(candidate[key]) for key in ("cost", "income")),
-                *(f"{_size(candidate[key])} /{unit}" for key in ("cost_per_unit", "income_per_unit")),
+                candidate_name(candidate),
+                *(f"{size_text(candidate[key])} {unit}" for key in ("existing", "size")),
+                money_text(costs.candidates[candidate["id"]]),
+                money_text(costs.rounded(candidate["income"])) if has_income else NO_FIGURE,
+                f"{size_text(candidate['cost_per_unit'])} /{unit}",
+                f"{size_text(candidate['income_per_unit'])} /{unit}" if has_income else NO_FIGURE,
             ]
         )
     return rows
+
+
+def _unbuilt_lines(sizing: Sizing) -> dict[str, Project]:
+    """The price difference across such a line or link is no income: building it would change the prices."""
+    kinds = sizing.candidates["kind"]
+    return {one.id: one for one in sizing.projects if not one.is_chosen and kinds[one.id] in ("line", "link")}
+
+
+def _unbuilt_rows(sizing: Sizing) -> list[list[str]]:
+    """Return the headings, and the yearly cost of the smallest step of each unbuilt line or link."""
+    rows = [["candidate", "ends", "smallest step", f"would have to save ({sizing.currency} a year)"]]
+    for name, project in _unbuilt_lines(sizing).items():
+        step = f"{size_text(project.module)} MW" if project.module else "each MW"
+        cost = size_text(project.yearly_cost_per_unit * (project.module or 1.0))
+        rows.append([f"{sizing.candidates['kind'][name]} {name}", place_text(project), step, cost])
+    return rows
+
+
+def place_text(project: Project) -> str:
+    return " \N{EN DASH} ".join(project.buses)
 
 
 def gap_text(gap: float) -> str:
     return f"{round(100 * gap, 5):.2g} %" if gap >= 1e-6 else "below 0.0001 %"
 
 
-def _money(amount: float) -> str:
-    """No search is more exact than six digits."""
-    return f"{float(f'{amount:.6g}'):z,.0f}"
+def money_text(amount: float) -> str:
+    return f"{amount:z,.0f}"
 
 
-def _size(value: float) -> str:
+def size_text(value: float) -> str:
     """Three digits are enough, because a gap leaves more doubt than that."""
     return f"{value:z,.0f}" if abs(value) >= 100 else f"{round(value, 3):z.3g}"

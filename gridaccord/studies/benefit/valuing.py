@@ -16,7 +16,7 @@ from gridaccord.studies.benefit.result import Benefit, benefit_of
 from gridaccord.studies.benefit.variants import Variant, pairs_of, year_folder
 from gridaccord.studies.parts.inputs import Inputs, SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
-from gridaccord.studies.sizing.choosing import choose_sizes
+from gridaccord.studies.sizing.choosing import WritePage, choose_sizes
 from gridaccord.studies.sizing.inputs import as_in_search
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
 from gridaccord.studies.tasks.options import TaskOptions
@@ -34,10 +34,12 @@ def value_changes(
     weather: WeatherSource | None = None,
     costs: Costs | None = None,
     take_out: bool = False,
+    write_page: WritePage | None = None,
 ) -> Benefit:
     """Complete the folders of all studies in `output`. `case` has the scenario's series and changes.
 
     If the scenario lacks sizes, the project is to build the best ones. Without `changes`, it is to build its `sizes`.
+    `write_page` writes the page of that search.
     Raises GridAccordError, FileExistsError, ConnectionError.
     """
     sizing = None
@@ -48,7 +50,7 @@ def value_changes(
         if scenario.periods:
             remedy = "choose the sizes without it, and then value the scenario that the search writes for a period"
             raise ConfigurationError(f"periods: `benefit` compares two grids in one period; {remedy}")
-        sizing = choose_sizes(scenario, case, output, tasks, weather)
+        sizing = choose_sizes(scenario, case, output, tasks, weather, write_page)
         scenario = scenario.model_copy(update={"sizes": sizing.sizes})
         case = scenario.read_case()
         tasks = tasks._replace(resume=True)  # The search has checked the folder, and has written to it.

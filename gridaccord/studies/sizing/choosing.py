@@ -6,7 +6,9 @@ import io
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
+from hashlib import sha256
 from math import inf
 from operator import attrgetter, methodcaller
 from pathlib import Path
@@ -25,6 +27,7 @@ from gridaccord.studies.sizing.inputs import Inputs, inputs_of
 from gridaccord.studies.sizing.journal import Journal
 from gridaccord.studies.sizing.outline import Block
 from gridaccord.studies.sizing.pathway import Stage, period_costs
+from gridaccord.studies.sizing.projects import Operation, Project, TakeOuts
 from gridaccord.studies.sizing.result import Sizing, sizing_of
 from gridaccord.studies.sizing.rules import NamedSizes
 from gridaccord.studies.sizing.search import Bounds, Search
@@ -34,6 +37,7 @@ from gridaccord.studies.sizing.year import Cut, SizedYear, Trial, YearFacts
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of
+from topology.arrays import FloatArray
 from topology.grid import Case
 from topology.tables.text import write_rows
 
@@ -41,6 +45,10 @@ SUMMARY = "sizing.json"
 SIZED_SCENARIO = "sized.yaml"
 PRICES = "prices.csv"
 _PAUSE_S = 5.0
+_TAKE_OUT_SHARE = 0.25
+"""The benefits of the projects may take this share of `sizing_time_s`, after the search."""
+
+WritePage = Callable[[Sizing, Path], None]
 
 
 def period_scenario(year: int | str) -> str:
@@ -49,10 +57,16 @@ def period_scenario(year: int | str) -> str:
 
 
 def choose_sizes(
-    scenario: Scenario, case: Case, output: Path | None, tasks: TaskOptions, weather: WeatherSource | None = None
+    scenario: Scenario,
+    case: Case,
+    output: Path | None,
+    tasks: TaskOptions,
+    weather: WeatherSource | None = None,
+    write_page: WritePage | None = None,
 ) -> Sizing:
     """Return the best sizes for a scenario whose `case` has its candidates. `output` keeps the rounds and the result.
 
+    With `write_page`, it also gets the page, for which the projects are valued.
     Raises GridAccordError, FileExistsError, ConnectionError.
     """
     end_s = time.monotonic() + (scenario.sizing_time_s or inf)
@@ -71,15 +85,17 @@ def choose_sizes(
             planner = _Planner(inputs, named, ask, journal, tasks.say, end_s)
             try:
                 planner.run()
+                if output and write_page:
+                    planner.value_projects()
             except KeyboardInterrupt:
                 if output and (sizing := planner.result()):
-                    _write(sizing, output)
+                    _write(sizing, output, write_page)
                     tasks.say(f"{output / SUMMARY} has the best sizes so far, with a gap of {_share(sizing.gap)}")
                 raise
         sizing = planner.result()
         assert sizing, "a search ends with allowed sizes"
         if output:
-            _write(sizing, output)
+            _write(sizing, output, write_page)
         return sizing
 
 
@@ -99,6 +115,7 @@ class _Planner:
         self._stages: list[Stage] = []
         self._running: tuple[range, Variables, Search] | None = None
         self._alternatives: list[Alternative] = []
+        self._valued: dict[str, Project] = {}
 
     def run(self) -> None:
         scenario = self._inputs.scenario
@@ -120,13 +137,28 @@ class _Planner:
                 self._say(f"round {len(self._years.rounds)}: the {found.extreme} of {found.of} is {found.size:z,.4g}")
                 self._alternatives.append(found)
 
+    def value_projects(self) -> None:
+        """Take out each chosen project. Call this after `run`, so that these rounds cannot steer the search."""
+        sizing = self.result()
+        assert sizing, "a search ends with allowed sizes"
+        end_s = time.monotonic() + _TAKE_OUT_SHARE * (self._inputs.scenario.sizing_time_s or inf)
+        costs = {str(name): cost for name, cost in sizing.candidates["cost"].items()}
+        take_outs = TakeOuts(self._inputs, self._named, self._stages, self._years.operate)
+        said_s = time.monotonic()
+        for project in take_outs.valued(sizing.projects, costs, end_s):
+            self._valued[project.id] = project
+            if time.monotonic() - said_s >= _PAUSE_S:
+                said_s = time.monotonic()
+                self._say(f"valued {count_of(len(self._valued), '[project|projects]')}")
+
     def result(self) -> Sizing | None:
         """Return the best plan so far, or None if a period has no allowed sizes yet."""
         self._end_stage()
         if not self._stages or self._stages[-1].periods.stop < len(self._inputs.periods):
             return None
         course = [*self._course.values()]
-        return sizing_of(self._inputs, self._years.facts, self._named, self._stages, course, self._alternatives)
+        sizing = sizing_of(self._inputs, self._years.facts, self._named, self._stages, course, self._alternatives)
+        return replace(sizing, projects=tuple(self._valued.get(project.id, project) for project in sizing.projects))
 
     def _end_stage(self) -> None:
         if self._running:
@@ -186,6 +218,18 @@ class _AskedYears:
             self._journal.keep(tried)
         return tried
 
+    def operate(self, sizes: Mapping[int, FloatArray]) -> dict[int, Operation]:
+        """An `Operate`, at the true value of lost load. It adds nothing to the `rounds`."""
+        known = self._journal.take_outs if self._journal else {}
+        keys = {year: f"{year} {sha256(own.tobytes()).hexdigest()}" for year, own in sizes.items()}
+        if missing := [year for year, key in keys.items() if key not in known]:
+            trials = {self.periods[year]: Trial(sizes[year], inf) for year in missing}
+            for year, cut in self._ask(partial(_cut, trials), missing).items():
+                known[keys[year]] = cut.cost, cut.shed_mwh
+            if self._journal:
+                self._journal.keep_take_outs()
+        return {year: known[key] for year, key in keys.items()}
+
     def blocks(self, most_branches: int, numbers: Iterable[int]) -> Mapping[int, Block]:
         blocks = self._ask(methodcaller("block", most_branches), [*numbers])
         return {year: block for year, block in blocks.items() if block}
@@ -213,7 +257,7 @@ def _progress(say: Callable[[str], None], years: int) -> Callable[[Bounds, int],
     return show
 
 
-def _write(sizing: Sizing, folder: Path) -> None:
+def _write(sizing: Sizing, folder: Path, write_page: WritePage | None) -> None:
     """No file can name a case in memory, so such a study gets no scenario."""
     replace_file(folder / SUMMARY, json_text(sizing.summary(), indent=2, allow_nan=False).encode() + b"\n")
     prices = io.StringIO()
@@ -225,3 +269,5 @@ def _write(sizing: Sizing, folder: Path) -> None:
         for name, scenario in (files | {SIZED_SCENARIO: sizing.scenario}).items():
             keys = scenario.model_dump(mode="json", exclude_defaults=True)
             replace_file(folder / name, yaml.safe_dump(keys, sort_keys=False, allow_unicode=True).encode())
+    if write_page:
+        write_page(sizing, folder)

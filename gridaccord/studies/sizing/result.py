@@ -25,6 +25,7 @@ from gridaccord.studies.sizing.pathway import (
     period_hours,
     supporting_prices,
 )
+from gridaccord.studies.sizing.projects import GridMap, Project, grid_map, projects_of
 from gridaccord.studies.sizing.rules import NamedSizes
 from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import YearFacts
@@ -84,6 +85,11 @@ class Sizing:
     alternatives: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """By the name `of` some candidates and the `extreme` (least or most): the `size` of a nearly optimal plan, its
     `total_cost`, and all its `sizes`. No plan within the stated share of the least cost goes beyond the `bound`."""
+    projects: tuple[Project, ...] = field(repr=False, default=())
+    """Each candidate with its `buses`. If the search has an output folder, the chosen ones have their `benefit`."""
+    grid_map: GridMap = field(repr=False, default_factory=GridMap)
+    stated: Scenario | None = field(repr=False, default=None)
+    """The scenario of the search, with its periods and rules."""
 
     def summary(self) -> dict[str, Any]:
         """Return what `gridaccord study --json` prints."""
@@ -105,6 +111,7 @@ class Sizing:
             "years": self.years.to_dict("index"),
             "rounds": self.rounds.astype(object).where(self.rounds.notna(), None).reset_index().to_dict("records"),
             **{name: _records(getattr(self, name)) for name in ("periods", "pathway", "alternatives")},
+            "projects": [project._asdict() | {"buses": [*project.buses]} for project in self.projects],
             "diagnostics": records(self.diagnostics),
         }
 
@@ -153,6 +160,7 @@ def sizing_of(
         diagnostics += _of_weather(own.period.scenario, in_weather, inputs.years[likeliest].name, len(own.years))
         scenarios.append(in_weather.model_copy(update={"sizes": _sizes(sized)}))
     diagnostics += (*merged(of_markets), *scenario.devices.notes_on_defaults)
+    projects = projects_of(inputs, named, stages)
     sizing = Sizing(
         name=scenario.name,
         currency=scenario.market.asset,
@@ -177,6 +185,9 @@ def sizing_of(
             names=["weather_year", "time"],
         ),
         alternatives=_alternatives(named, alternatives),
+        projects=projects,
+        grid_map=grid_map(inputs, projects),
+        stated=scenario,
     )
     first_years = [own.period.year for own in inputs.periods if own.period.year is not None]
     if not first_years:

@@ -1,0 +1,191 @@
+"""The page of a search for sizes: its map, its periods, the benefit of each project, and who gains."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from math import ceil
+from pathlib import Path
+
+from coordinator.ledger.storage.files import replace_file
+from gridaccord.inputs.variants.pathways import SizeRule
+from gridaccord.report.compare.gains import digits_within, gain_rows
+from gridaccord.report.compare.sizing import (
+    NO_FIGURE,
+    RoundedCosts,
+    alternative_rows,
+    candidate_name,
+    capacity_rows,
+    dearest_first,
+    money_text,
+    place_text,
+    size_figures,
+    size_text,
+    span_text,
+)
+from gridaccord.report.diagnostics import page_diagnostics
+from gridaccord.report.figures import Json
+from gridaccord.report.network import drawing
+from gridaccord.report.page import filled
+from gridaccord.studies.benefit.result import Benefit
+from gridaccord.studies.sizing.choosing import period_scenario
+from gridaccord.studies.sizing.projects import MOST_VALUED
+from gridaccord.studies.sizing.result import Sizing
+from gridaccord_base.grouping import grouped
+from gridaccord_base.release import VERSION
+
+PAGE = "plan.html"
+_REASONS = {
+    "not_asked": "The search was interrupted, and `--resume` completes it",
+    "count": f"Only the {MOST_VALUED} dearest projects are taken out",
+    "time": "The time that `sizing_time_s` allows was over",
+    "fixed_line": "A line that every plan must have cannot be taken out",
+    "no_dispatch": "The solver found no dispatch without the project",
+}
+
+
+def write_plan(sizing: Sizing, folder: Path, benefit: Benefit | None = None) -> None:
+    """Write the page. It shows who gains if the `benefit` of these sizes was simulated."""
+    costs = RoundedCosts.of(sizing)
+    document = {
+        "study": sizing.name,
+        "release": VERSION,
+        "currency": sizing.currency,
+        "intervals": [],
+        "mix": {},
+        "span": span_text(sizing),
+        "costs": {key: getattr(costs, key) for key in ("total", "operation", "investment", "lower_bound")},
+        "sizing": sizing.summary(),
+        **size_figures(sizing),
+        "network": _network(sizing),
+        "stages": [*_stages(sizing)],
+        "project_rows": _project_rows(sizing, costs),
+        "left_out": _left_out(sizing),
+        "period_rows": _period_rows(sizing, costs),
+        "capacity_rows": capacity_rows(sizing),
+        "alternative_rows": [] if sizing.alternatives.empty else alternative_rows(sizing),
+        "within": sizing.stated.alternatives.within if sizing.stated and sizing.stated.alternatives else None,
+        "notes": [*_notes(sizing)],
+        **_gains(sizing, benefit),
+        **page_diagnostics((benefit or sizing).diagnostics),
+    }
+    replace_file(folder / PAGE, filled("gridaccord.report.compare", "plan.html", document).encode())
+
+
+def _network(sizing: Sizing) -> Json:
+    buses = sizing.grid_map.buses
+    coordinates = {
+        bus.id: (bus.latitude_deg, bus.longitude_deg)
+        for bus in buses
+        if bus.latitude_deg is not None and bus.longitude_deg is not None
+    }
+    kinds = sizing.candidates["kind"]
+    branches = [{"from_bus": start, "to_bus": end, "id": None} for start, end in sizing.grid_map.corridors]
+    for project in sizing.projects:
+        if kinds[project.id] in ("line", "link") and len(project.buses) == 2:
+            branches.append({"from_bus": project.buses[0], "to_bus": project.buses[1], "id": project.id})
+    return drawing([bus.id for bus in buses], branches, coordinates)
+
+
+def _stages(sizing: Sizing) -> Iterator[Json]:
+    """Yield each period with the size that each candidate has beyond its existing one. The dearest come first."""
+    tables = {
+        str(year): sizing.pathway[sizing.pathway.index.isin([year], 0)].droplevel(0) for year in sizing.periods.index
+    }
+    projects = {project.id: project for project in sizing.projects}
+    candidates = dearest_first(sizing)
+    for name, table in (tables or {"": sizing.candidates}).items():
+        added = (table["size"] - table["existing"]).round(6).to_dict()
+        rows = [
+            {key: candidate[key] for key in ("id", "kind", "unit")}
+            | {"name": candidate_name(candidate), "buses": projects[candidate["id"]].buses}
+            | {"added": added[candidate["id"]], "text": _added_text(added[candidate["id"]], candidate["unit"])}
+            for candidate in candidates
+            if candidate["id"] in added
+        ]
+        yield {"name": name, "projects": rows}
+
+
+def _added_text(added: float, unit: str) -> str:
+    return f"{'+' * (added > 0)}{size_text(added)} {unit}"
+
+
+def _project_rows(sizing: Sizing, costs: RoundedCosts) -> list[list[str]]:
+    """Return the headings, and a row for each chosen project. Its size is its largest change in any period."""
+    money = (f"{name} ({sizing.currency})" for name in ("cost", "benefit", "error", "net benefit"))
+    rows = [["project", "place", "change", *money, "avoided shortage (MWh)"]]
+    projects = {project.id: project for project in sizing.projects}
+    sizes = sizing.candidates if sizing.pathway.empty else sizing.pathway.droplevel(0)
+    changes = grouped((sizes["size"] - sizes["existing"]).items())
+    for candidate in dearest_first(sizing):
+        project = projects[candidate["id"]]
+        if not project.is_chosen:
+            continue
+        cost = costs.candidates[project.id]
+        change = _added_text(max(changes[project.id], key=abs), candidate["unit"])
+        figures = [NO_FIGURE] * 4
+        if project.benefit is not None:
+            benefit = costs.rounded(project.benefit)
+            error = _error(project.benefit_error or 0.0, costs.step)
+            shed = size_text(round(project.avoided_shed_mwh or 0.0, 2))
+            figures = [money_text(benefit), f"± {money_text(error)}", money_text(benefit - cost), shed]
+        rows.append([candidate_name(candidate), place_text(project), change, money_text(cost), *figures])
+    return rows
+
+
+def _error(gap: float, step: float) -> float:
+    """Return the gap in money and the error of rounding together, rounded up to two digits."""
+    error = gap + step / 2
+    unit = max(step, 10.0 ** -digits_within(error))
+    return ceil(error / unit) * unit
+
+
+def _left_out(sizing: Sizing) -> list[list[str]]:
+    by_reason = grouped((project.left_out, project.id) for project in sizing.projects if project.left_out)
+    return [[_REASONS[reason], ", ".join(names)] for reason, names in by_reason.items()]
+
+
+def _period_rows(sizing: Sizing, costs: RoundedCosts) -> list[list[str]]:
+    if sizing.periods.empty:
+        return []
+    rows = [["period", "operation", "new capacity", "together", "weight", "present value"]]
+    for period, (operation, investment, value) in zip(sizing.summary()["periods"], costs.periods, strict=True):
+        years = f"{period['period']} to {period['period'] + period['years'] - 1}"
+        yearly = map(money_text, (operation, investment, operation + investment))
+        rows.append([years, *yearly, f"{period['weight']:.6g}", money_text(value)])
+    return [*rows, ["all periods", "", "", "", "", money_text(costs.total)]]
+
+
+def _gains(sizing: Sizing, benefit: Benefit | None) -> Mapping[str, object]:
+    if benefit:
+        by_region = benefit.summary()["regions"]
+        return {"regions": [*by_region], "gains": by_region, "gain_rows": gain_rows(by_region, benefit.benefit_error)}
+    remedy = "To add them to this page, repeat the study with `--benefit --resume`."
+    if sizing.scenarios:
+        remedy = f"For one period, study `{period_scenario('YEAR')}` with `--benefit`."
+    return {"regions": [], "no_gains": f"The gains need a simulated market without and with the projects. {remedy}"}
+
+
+def _notes(sizing: Sizing) -> Iterator[str]:
+    if not (stated := sizing.stated):
+        return
+    if stated.periods:
+        yield f"Each year is discounted to {stated.periods[0].year} at {100 * stated.discount_rate:g} %."
+        if not stated.foresight:
+            yield "Each period builds what is best for itself. The lower bound takes earlier choices as given."
+    if len(years := sizing.years) > len(sizing.periods) and len(years) > 1:
+        yield f"The weather years are {', '.join(years.index)}."
+    yield from (_rule_text(rule, sizing.currency) for rule in stated.rules)
+    yield "The errors hold for these inputs. They do not cover other weather, demand, costs or fuel prices."
+
+
+def _rule_text(rule: SizeRule, currency: str) -> str:
+    name = f"Rule {rule.name}" if rule.name else "Rule"
+    if rule.one_of:
+        return f"{name}: at most one of {', '.join(rule.one_of)} may grow."
+    limits = (("at least", rule.at_least), ("at most", rule.at_most))
+    limit = " and ".join(f"{word} {value:,.12g}" for word, value in limits if value is not None)
+    when = f" in {', '.join(map(str, rule.years))}" * bool(rule.years)
+    if rule.sizes:
+        terms = " + ".join(f"{factor:g} * {pattern}" for pattern, factor in rule.sizes.items())
+        return f"{name}: the sum of sizes {terms} is {limit}{when}."
+    return f"{name}: the yearly cost of {', '.join(rule.cost_of or ())} is {limit} {currency}{when}."
