@@ -111,8 +111,8 @@ def _added_text(added: float, unit: str) -> str:
 
 def _project_rows(sizing: Sizing, costs: RoundedCosts) -> list[list[str]]:
     """Return the headings, and a row for each chosen project. Its size is its largest change in any period."""
-    money = (f"{name} ({sizing.currency})" for name in ("cost", "benefit", "error", "net benefit"))
-    rows = [["project", "place", "change", *money, "avoided shortage (MWh)"]]
+    money = (f"{name} ({sizing.currency})" for name in ("benefit", "error", "cost", "net benefit"))
+    rows = [["project", *money, "change", "place", "avoided shortage (MWh)"]]
     projects = {project.id: project for project in sizing.projects}
     sizes = sizing.candidates if sizing.pathway.empty else sizing.pathway.droplevel(0)
     changes = grouped((sizes["size"] - sizes["existing"]).items())
@@ -122,13 +122,14 @@ def _project_rows(sizing: Sizing, costs: RoundedCosts) -> list[list[str]]:
             continue
         cost = costs.candidates[project.id]
         change = _added_text(max(changes[project.id], key=abs), candidate["unit"])
-        figures = [NO_FIGURE] * 4
+        figures = [NO_FIGURE, NO_FIGURE, money_text(cost), NO_FIGURE]
+        shed = NO_FIGURE
         if project.benefit is not None:
             benefit = costs.rounded(project.benefit)
             error = _error(project.benefit_error or 0.0, costs.step)
             shed = size_text(round(project.avoided_shed_mwh or 0.0, 2))
-            figures = [money_text(benefit), f"± {money_text(error)}", money_text(benefit - cost), shed]
-        rows.append([candidate_name(candidate), place_text(project), change, money_text(cost), *figures])
+            figures = [money_text(benefit), f"± {money_text(error)}", money_text(cost), money_text(benefit - cost)]
+        rows.append([candidate_name(candidate), *figures, change, place_text(project), shed])
     return rows
 
 
@@ -172,7 +173,7 @@ def _notes(sizing: Sizing) -> Iterator[str]:
         yield f"Each year is discounted to {stated.periods[0].year} at {100 * stated.discount_rate:g} %."
         if not stated.foresight:
             yield "Each period builds what is best for itself. The lower bound takes earlier choices as given."
-    if len(years := sizing.years) > len(sizing.periods) and len(years) > 1:
+    if len(years := sizing.years) > max(len(sizing.periods), 1):
         yield f"The weather years are {', '.join(years.index)}."
     yield from (_rule_text(rule, sizing.currency) for rule in stated.rules)
     yield "The errors hold for these inputs. They do not cover other weather, demand, costs or fuel prices."
