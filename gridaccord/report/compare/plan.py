@@ -38,7 +38,7 @@ _REASONS = {
     "not_asked": "The search was interrupted, and `--resume` completes it",
     "count": f"Only the {MOST_VALUED} dearest projects are taken out",
     "time": "The time that `sizing_time_s` allows was over",
-    "fixed_line": "A line that every plan must have cannot be taken out",
+    "fixed_line": "The search cannot take out a new line whose reactance is in the grid of every plan",
     "no_dispatch": "The solver found no dispatch without the project",
 }
 

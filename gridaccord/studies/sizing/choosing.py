@@ -143,7 +143,7 @@ class _Planner:
         assert sizing, "a search ends with allowed sizes"
         end_s = time.monotonic() + _TAKE_OUT_SHARE * (self._inputs.scenario.sizing_time_s or inf)
         costs = {str(name): cost for name, cost in sizing.candidates["cost"].items()}
-        take_outs = TakeOuts(self._inputs, self._named, self._stages, self._years.operate)
+        take_outs = TakeOuts(self._inputs, self._years.facts, self._named, self._stages, self._years.operate)
         said_s = time.monotonic()
         for project in take_outs.valued(sizing.projects, costs, end_s):
             self._valued[project.id] = project

@@ -19,7 +19,7 @@ from coordinator.market.errors import SolverError
 from gridaccord.studies.sizing.inputs import Inputs
 from gridaccord.studies.sizing.pathway import DIGITS, Stage
 from gridaccord.studies.sizing.rules import NamedSizes
-from gridaccord.studies.sizing.year import has_own_switch
+from gridaccord.studies.sizing.year import YearFacts, has_own_switch
 from topology.arrays import FloatArray
 from topology.composites import circuits_named
 from topology.expansion import HOURS_PER_YEAR, Candidate
@@ -89,7 +89,8 @@ def _buses(candidate: Candidate, case: Case) -> Iterator[str]:
     elif candidate.kind == "link":
         sites = [bus for link in grid.links if link.id in parts for bus in (link.from_bus, link.to_bus)]
     elif candidate.kind == "unit":
-        sites = [unit.bus for unit in grid.resources if unit.id in parts]
+        inputs = {converter.id: converter.from_bus for converter in grid.converters}
+        sites = [inputs.get(unit.bus, unit.bus) for unit in grid.resources if unit.id in parts]
     else:
         sites = [store.bus for store in case.stores if store.id in parts]
     return (real_bus(grid.link_ends.get(site, site)) for site in sites)
@@ -100,7 +101,12 @@ def grid_map(inputs: Inputs, projects: Sequence[Project]) -> GridMap:
     grid = inputs.years[0].case.grid
     used = {bus for project in projects for bus in project.buses}
     buses = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY and bus.id not in grid.link_ends}
-    buses |= {bus.id: bus for period in inputs.periods for bus in _grid_buses(inputs, period.years) if bus.id in used}
+    buses |= {
+        bus.id: bus
+        for period in inputs.periods
+        for bus in inputs.years[period.years[0]].case.grid.buses
+        if bus.id in used
+    }
     new = {(one.kind, part) for one in inputs.periods[0].candidates if not one.existing for part in one.parts}
     lines = [line for line in grid.branches if not new & {("line", line.id), ("line", line.circuit_of)}]
     links = [link for link in grid.links if ("link", link.id) not in new]
@@ -109,15 +115,14 @@ def grid_map(inputs: Inputs, projects: Sequence[Project]) -> GridMap:
     return GridMap(tuple(buses.values()), tuple(sorted(corridors)))
 
 
-def _grid_buses(inputs: Inputs, years: range) -> Sequence[Bus]:
-    return inputs.years[years[0]].case.grid.buses
-
-
 class TakeOuts:
     """Values the projects of the plan that these stages have chosen."""
 
-    def __init__(self, inputs: Inputs, named: NamedSizes, stages: Sequence[Stage], operate: Operate) -> None:
+    def __init__(
+        self, inputs: Inputs, facts: Sequence[YearFacts], named: NamedSizes, stages: Sequence[Stage], operate: Operate
+    ) -> None:
         self._inputs = inputs
+        self._meshed = {line for year in facts for line in year.meshed_lines}
         self._named = named
         self._stages = stages
         self._operate = operate
@@ -139,9 +144,10 @@ class TakeOuts:
                 yield self._valued(project)
 
     def _is_fixed_line(self, name: str) -> bool:
-        """A new line without a switch would still tie the angles of its ends at the size 0."""
+        """A new line without a switch would still tie the angles of its ends at the size 0, which matters in a loop."""
         parts = (own.get(part) for own in self._named.decisions.candidates for part in self._named.parts(name))
-        return any(part and part.kind == "line" and not (part.existing or part.is_optional) for part in parts)
+        new = (part for part in parts if part and not (part.existing or part.is_optional))
+        return any(part.is_one_circuit or part.id in self._meshed for part in new)
 
     def _valued(self, project: Project) -> Project:
         inputs = self._inputs

@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import replace
+from datetime import datetime
 
 import pytest
 
@@ -141,6 +142,21 @@ def test_an_unbuilt_line_shows_its_yearly_cost_and_no_income(tmp_path):
     data = page_data(tmp_path)
     assert data["unbuilt_rows"][1:] == [["line ac", "a \N{EN DASH} c", "150 MW", "45,000,000"]]
     assert data["size_rows"][1][4::2] == ["\N{EN DASH}"] * 2
+
+
+def test_a_converter_is_at_its_input_and_a_radial_line_of_pypsa_has_a_benefit(tmp_path):
+    """For one hour, 10 MW of wind and an electrolyser replace 5 MW of hydrogen at 80."""
+    network = pytest.importorskip("pypsa").Network()
+    network.set_snapshots([datetime.fromisoformat("2030-01-01")])
+    network.add("Bus", ["a", "b", "h2", "heat"], carrier=["AC", "AC", "hydrogen", "heat"])
+    network.add("Load", ["works", "houses"], bus=["h2", "heat"], p_set=[5, 2])
+    network.add("Generator", ["wind", "truck", "boiler"], bus=["a", "h2", "heat"], p_nom=50, marginal_cost=[0, 80, 0])
+    network.add("Line", "ab", bus0="a", bus1="b", x=0.1, s_nom_extendable=True, capital_cost=1)
+    outputs = {"bus1": "h2", "bus2": "heat", "efficiency": 0.5, "efficiency2": 0.1}
+    network.add("Link", "cell", bus0="b", p_nom_extendable=True, capital_cost=1, **outputs)
+    sizing = ga.Study(network, extendable=True).size(output=tmp_path)
+    assert {project.id: project.buses for project in sizing.projects} == {"ab": ("a", "b"), "cell": ("b",)}
+    assert benefits(sizing) == pytest.approx({"ab": 400, "cell": 400}, abs=0.01)
 
 
 def test_rounded_costs_add_up_and_the_bound_is_rounded_down():
