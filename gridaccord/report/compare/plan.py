@@ -78,11 +78,9 @@ def _network(sizing: Sizing) -> Json:
         for bus in buses
         if bus.latitude_deg is not None and bus.longitude_deg is not None
     }
-    kinds = sizing.candidates["kind"]
     branches = [{"from_bus": start, "to_bus": end, "id": None} for start, end in sizing.grid_map.corridors]
     for project in sizing.projects:
-        if kinds[project.id] in ("line", "link") and len(project.buses) == 2:
-            branches.append({"from_bus": project.buses[0], "to_bus": project.buses[1], "id": project.id})
+        branches += ({"from_bus": project.buses[0], "to_bus": end, "id": project.id} for end in project.buses[1:])
     return drawing([bus.id for bus in buses], branches, coordinates)
 
 

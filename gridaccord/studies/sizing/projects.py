@@ -23,7 +23,7 @@ from gridaccord.studies.sizing.year import YearFacts, has_own_switch
 from topology.arrays import FloatArray
 from topology.composites import circuits_named
 from topology.expansion import HOURS_PER_YEAR, Candidate
-from topology.grid import ELECTRICITY, Bus, Case, real_bus
+from topology.grid import ELECTRICITY, INSIDE, Bus, Case, real_bus
 
 MOST_VALUED = 20
 """Only the dearest projects get a round, so that hundreds of them cannot take longer than their search."""
@@ -89,8 +89,12 @@ def _buses(candidate: Candidate, case: Case) -> Iterator[str]:
     elif candidate.kind == "link":
         sites = [bus for link in grid.links if link.id in parts for bus in (link.from_bus, link.to_bus)]
     elif candidate.kind == "unit":
-        inputs = {converter.id: converter.from_bus for converter in grid.converters}
-        sites = [inputs.get(unit.bus, unit.bus) for unit in grid.resources if unit.id in parts]
+        inside = {bus.id for bus in grid.buses if bus.carrier == INSIDE}
+        ends = {
+            one.id: [one.from_bus, *(end.bus for end in one.outputs if end.bus not in inside)]
+            for one in grid.converters
+        }
+        sites = [bus for unit in grid.resources if unit.id in parts for bus in ends.get(unit.bus, [unit.bus])]
     else:
         sites = [store.bus for store in case.stores if store.id in parts]
     return (real_bus(grid.link_ends.get(site, site)) for site in sites)

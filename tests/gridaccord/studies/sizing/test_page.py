@@ -144,7 +144,7 @@ def test_an_unbuilt_line_shows_its_yearly_cost_and_no_income(tmp_path):
     assert data["size_rows"][1][4::2] == ["\N{EN DASH}"] * 2
 
 
-def test_a_converter_is_at_its_input_and_a_radial_line_of_pypsa_has_a_benefit(tmp_path):
+def test_a_converter_has_all_its_buses_and_a_radial_line_of_pypsa_has_a_benefit(tmp_path):
     """For one hour, 10 MW of wind and an electrolyser replace 5 MW of hydrogen at 80."""
     network = pytest.importorskip("pypsa").Network()
     network.set_snapshots([datetime.fromisoformat("2030-01-01")])
@@ -155,7 +155,7 @@ def test_a_converter_is_at_its_input_and_a_radial_line_of_pypsa_has_a_benefit(tm
     outputs = {"bus1": "h2", "bus2": "heat", "efficiency": 0.5, "efficiency2": 0.1}
     network.add("Link", "cell", bus0="b", p_nom_extendable=True, capital_cost=1, **outputs)
     sizing = ga.Study(network, extendable=True).size(output=tmp_path)
-    assert {project.id: project.buses for project in sizing.projects} == {"ab": ("a", "b"), "cell": ("b",)}
+    assert {project.id: project.buses for project in sizing.projects} == {"ab": ("a", "b"), "cell": ("b", "h2", "heat")}
     assert benefits(sizing) == pytest.approx({"ab": 400, "cell": 400}, abs=0.01)
 
 
