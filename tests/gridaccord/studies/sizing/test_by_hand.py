@@ -183,7 +183,7 @@ def test_a_search_shows_its_progress(monkeypatch):
     lines = []
     choosing.choose_sizes(study.scenario, study.case, None, TaskOptions(lines.append, "local", 1), YEARS)
     assert lines[0] == "sizing 3 candidates in 2 weather years"
-    assert lines[1].startswith("round 1, with 1 of 2 years: the cost is ")
+    assert lines[1].startswith("round 1, with 1 of 2 years, with fractions of modules: the cost is ")
     assert re.fullmatch(r"round \d+: the cost is 115,950,00\d, and the gap \S+ %", lines[-1])
 
 
