@@ -32,7 +32,7 @@ from topology.imports.rts_gmlc import read_rts_gmlc, real_time_files, rts_gmlc_f
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
 from topology.pypsa.plan import Following
-from topology.pypsa.reading import is_pypsa, read_pypsa
+from topology.pypsa.reading import is_pypsa, read_pypsa, with_each_period
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
 from topology.tables.text import LARGEST_BYTES, LARGEST_TEXT_BYTES
 
@@ -82,7 +82,11 @@ def accepted(case: Case, source: str, *, allow_unread: bool = False, can_import:
     """Return a case from any reader, checked and with a branch for each circuit. Raises GridError."""
     if not allow_unread:
         check_account(case.account, source)
-    return check_plausibility(with_single_circuits(with_usable_reactive(case)), source, can_import=can_import)
+
+    def checked(case: Case) -> Case:
+        return check_plausibility(with_single_circuits(with_usable_reactive(case)), source, can_import=can_import)
+
+    return with_each_period(case, checked)
 
 
 def _check_sizes(path: Path) -> None:
@@ -113,14 +117,7 @@ def _read_case(path: Path, plan: Following, has_other_series: bool, sizes: Exten
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return completed(read(path), path.parent)
     if is_pypsa(path):
-        folder = path if path.is_dir() else path.parent
-        case = read_pypsa(path, plan=plan, sizes=sizes)
-        case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
-        if unread := sorted(commitment_files(path)):
-            remedy = "give these rules in the PyPSA network, or use a copy from `convert`"
-            problem = "[file is|files are] not read beside a PyPSA network"
-            case = replace(case, warnings=(*case.warnings, UNUSED_FILE.counted(problem, unread, remedy)))
-        return case
+        return with_each_period(read_pypsa(path, plan=plan, sizes=sizes), partial(_with_files_beside_pypsa, path))
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"
         raise GridError(str(path), "", problem, f"give {_FORMATS}")
@@ -133,6 +130,16 @@ def _read_case(path: Path, plan: Following, has_other_series: bool, sizes: Exten
     if _is_foreign(path) and cgmes_files(path):
         return completed(read_cgmes(path), path)
     return read_csv_folder(path)
+
+
+def _with_files_beside_pypsa(path: Path, case: Case) -> Case:
+    folder = path if path.is_dir() else path.parent
+    case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
+    if unread := sorted(commitment_files(path)):
+        remedy = "give these rules in the PyPSA network, or use a copy from `convert`"
+        problem = "[file is|files are] not read beside a PyPSA network"
+        case = replace(case, warnings=(*case.warnings, UNUSED_FILE.counted(problem, unread, remedy)))
+    return case
 
 
 def _is_foreign(folder: Path) -> bool:

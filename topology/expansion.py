@@ -97,3 +97,5 @@ class Expansion(NamedTuple):
     reread: Callable[..., Any] | None = None
     """For a network in memory: returns its case with other `sizes`."""
     ramps: tuple[Ramp, ...] = ()
+    long_cycles: tuple[str, ...] = ()
+    """The stores whose cycle spans several investment periods. In the case of a period, it spans only that one."""

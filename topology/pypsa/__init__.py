@@ -14,6 +14,7 @@ plan             the decisions that link snapshots: storage, commitment, ramps a
 commitment       the rules of generators for the day-ahead stage
 rare             the rules that follow PyPSA's plan by default
 budgets          limits on CO2 and energy over the whole period
+periods          a network for each investment period, and the rules that would join them
 candidates       extendable elements, whose sizes a study chooses
 edits            finds costs and budgets that were edited after the network was solved
 dropped          the rules that a case without a plan leaves out

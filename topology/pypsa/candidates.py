@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 from math import inf
 
 import numpy as np
@@ -12,6 +13,7 @@ import numpy as np
 from topology.errors import GridError
 from topology.expansion import Candidate, Expansion, ExtendableSizes, Kind, Ramp, SizeLimit
 from topology.pypsa.elements import BRANCHES, DISPATCHED, STORES, Element, Elements
+from topology.pypsa.periods import check_periods, lives_in, long_cycles, years_of
 from topology.pypsa.plan import COMMITMENT, IN_PARTS, MAINTENANCE, RAMPS, linking_rules
 from topology.pypsa.rare import rare_reasons
 from topology.pypsa.sizes import Sizes
@@ -27,16 +29,26 @@ _RAMP_LIMITS = ("ramp_limit_up", "ramp_limit_down")
 _PER_CARRIER = "tech_capacity_expansion_limit"
 _OF_VOLUME = "transmission_volume_expansion_limit"
 _OF_COST = "transmission_expansion_cost_limit"
-_LATER = "leave it out for the search, and study the chosen `sizes` with it"
+_IN_PYPSA = (
+    "sizes that are chosen without it can cost far more, so let PyPSA choose them, "
+    "and study the solved network without `extendable`"
+)
 
 
 class CandidateReader:
-    """Gives the extendable elements their sizes. Raises GridError if a search needs a rule that it cannot follow."""
+    """Gives the extendable elements their sizes. Raises GridError if a search needs a rule that it cannot follow.
 
-    def __init__(self, elements: Elements, sizes: Mapping[str, float] | str) -> None:
+    The network of one investment period takes the ids and the ranges of its candidates from the reader of the `whole`.
+    """
+
+    def __init__(
+        self, elements: Elements, sizes: Mapping[str, float] | str, whole: CandidateReader | None = None
+    ) -> None:
         self._elements = elements
         self._sizes = sizes
-        uses = Counter(element.name for element in elements.extendable)
+        self._whole = whole or self
+        self._extendable = {(element.kind, element.name): element for element in elements.extendable}
+        uses = Counter(name for _, name in self._whole._extendable)
         self._ids = {
             element: element.name if uses[element.name] == 1 else f"{element.kind} {element.name}"
             for element in elements.extendable
@@ -46,15 +58,24 @@ class CandidateReader:
         for element, name in self._ids.items():
             existing = float(element[element.size_name][0])
             element.choose_size(self._range(element)[1] if isinstance(sizes, str) else sizes.get(name, existing))
-        if isinstance(sizes, str):
+        self.has_periods = isinstance(sizes, str) and bool(elements.network.has_periods) and whole is None
+        """True if a search needs the case of each investment period."""
+        if isinstance(sizes, str) and whole is None:
             self._check_network()
+        if self.has_periods:
+            check_periods(elements, Stores(elements, self._snapshots))
+        elif isinstance(sizes, str):
             self._check_rules()
 
     def expansion(self, parts: Mapping[Element, Parts]) -> Expansion:
         """Return the candidates. A store that has no size is missing in `parts`."""
         network = self._elements.network
         hours = float(self._snapshots.series().weights_h.sum()) if self._snapshots.times else 1.0
-        costs = {kind: network.c[kind].periodized_cost for kind in {element.kind for element in self._ids}}
+        try:
+            costs = {kind: network.c[kind].periodized_cost for kind in {element.kind for element in self._ids}}
+        except ValueError as error:
+            problem = f"PyPSA cannot compute its capital costs ({error})"
+            raise GridError(self._elements.source, "", problem, "correct them") from None
         candidates = []
         for element, name in self._ids.items():
             size = element.size_name
@@ -81,13 +102,15 @@ class CandidateReader:
             )
         limits = tuple(self._limits()) if isinstance(self._sizes, str) else ()
         sizes: ExtendableSizes = "largest" if isinstance(self._sizes, str) else self._sizes
-        return Expansion(tuple(candidates), limits, sizes, ramps=tuple(self._ramps(parts)))
+        expansion = Expansion(tuple(candidates), limits, sizes, ramps=tuple(self._ramps(parts)))
+        if not self.has_periods:
+            return expansion
+        cycles = long_cycles(self._elements, Stores(self._elements, self._snapshots))
+        return expansion._replace(limits=(*limits, *self._growth_limits()), long_cycles=cycles)
 
     def _ramps(self, parts: Mapping[Element, Parts]) -> Iterator[Ramp]:
         for unit in filter(self._follows_ramps, self._elements.of("generators")):
             up, down, before = (float(unit.optional(name)[0]) for name in (*_RAMP_LIMITS, "p_init"))
-            # PyPSA takes a unit that was off as idle before the first snapshot.
-            before = before if unit["up_time_before"].all() else 0.0
             yield Ramp(parts[unit][1][0], self._ids.get(unit, ""), float(unit.capacity[0]), up, down, before)
 
     def _follows_ramps(self, element: Element) -> bool:
@@ -105,6 +128,8 @@ class CandidateReader:
 
     def _ample(self, element: Element) -> float:
         """Return the size that stands for no limit. The reader would cut off a higher power or capacity."""
+        if self._whole is not self:
+            return self._whole._ample(self._whole._extendable[element.kind, element.name])
         if element.kind == "stores":
             return min(self._ample_mw * float(self._snapshots.store_hours.sum()), _MOST_MWH)
         shares = (np.abs(element[share]).max() for share in ("p_min_pu", "p_max_pu", "s_max_pu"))
@@ -114,6 +139,7 @@ class CandidateReader:
 
     def _range(self, element: Element) -> tuple[float, float]:
         """Return the least and the most size. A store must have room for the levels that are set."""
+        element = self._whole._extendable[element.kind, element.name]
         size = element.size_name
         if element.is_set(f"{size}_set"):
             return (float(element[f"{size}_set"][0]),) * 2
@@ -128,7 +154,6 @@ class CandidateReader:
         bus_limits = [column for column in network.c.buses.static if re.match("nom_(min|max)_", str(column))]
         refusals = (
             (not self._ids, "it has no extendable element", "set `p_nom_extendable`, or leave out `extendable`"),
-            (network.has_periods, "sizing cannot follow investment periods", "give a network with one period"),
             (network.has_risk_preference, "sizing cannot follow a risk preference", "it finds the least expected cost"),
             (
                 bus_limits and network.c.buses.static[bus_limits].notna().any(axis=None),
@@ -149,7 +174,7 @@ class CandidateReader:
             ]
             rules.append(rare.get((element.kind, element.name), ""))
             if rule := next((rule for rule in rules if rule != RAMPS or not self._follows_ramps(element)), ""):
-                raise element.error(f"sizing cannot follow its rule of {rule}", _LATER)
+                raise element.error(f"sizing cannot follow its rule of {rule}", _IN_PYPSA)
         for element in self._ids:
             if attribute := _not_in_proportion(element):
                 raise element.error(f"sizing cannot follow its {attribute}", "leave that out, or fix its capacity")
@@ -167,8 +192,31 @@ class CandidateReader:
             if weights:
                 yield SizeLimit(limit.name, weights, lowest, highest)
 
+    def _growth_limits(self) -> Iterator[SizeLimit]:
+        """For each carrier and period: new <= max_growth + max_relative_growth * new in the period before.
+
+        As in PyPSA, the whole size of an extendable element is new in the first period in which it lives.
+        """
+        network = self._elements.network
+        first_years = {element: years_of(element, network)[0] for element in self._ids}
+        for carrier in self._elements.of("carriers"):
+            if not carrier.is_set("max_growth"):
+                continue
+            members = {element: name for element, name in self._ids.items() if element.text("carrier") == carrier.name}
+            share = max(float(carrier["max_relative_growth"][0]), 0.0)
+            for before, year in pairwise((None, *network.periods)):
+                factors = {before: -share, year: 1.0}
+                weights = {name: factor for one, name in members.items() if (factor := factors.get(first_years[one]))}
+                if weights:
+                    name = f"max_growth of {carrier.name} in {year}"
+                    yield SizeLimit(name, weights, -inf, float(carrier["max_growth"][0]))
+
     def _weight(self, limit: Element, element: Element) -> float:
         """Return how much each MW of an element counts in a global constraint."""
+        network = self._elements.network
+        is_of_one_period = network.has_periods and limit.is_set("investment_period")
+        if is_of_one_period and not lives_in(element, limit["investment_period"][0]):
+            return 0.0
         attribute = limit.text("carrier_attribute")
         if limit.text("type") == _PER_CARRIER:
             is_at_bus = limit.text("bus") in ("", element.text("bus") or element.text("bus0"))
@@ -178,8 +226,11 @@ class CandidateReader:
             return 0.0
         if limit.text("type") == _OF_VOLUME:
             return float(element["length"][0])
-        costs = self._elements.network.c[element.kind].capital_cost
-        return float(costs[costs.index.get_level_values(-1) == element.name].iloc[0])
+        costs = network.c[element.kind].capital_cost
+        cost = float(costs[costs.index.get_level_values(-1) == element.name].iloc[0])
+        if network.has_periods and not is_of_one_period:
+            return cost * float(network.investment_period_weightings["objective"][years_of(element, network)].sum())
+        return cost
 
 
 def _has_plain_ramps(element: Element) -> bool:

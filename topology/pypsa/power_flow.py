@@ -15,7 +15,7 @@ def is_for_power_flow(elements: Elements) -> bool:
     has_costs = any(
         unit.curves or unit["marginal_cost"].any() or unit["marginal_cost_quadratic"].any() for unit in units
     )
-    if elements.extendable or elements.network.is_solved or not elements.of("generators"):
+    if elements.has_candidates or elements.extendable or elements.network.is_solved or not elements.of("generators"):
         return False
     if not any(unit.capacity.any() for unit in units):
         return True

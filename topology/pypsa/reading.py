@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Callable, Container
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
@@ -33,6 +33,7 @@ from topology.grid import (
     Converter,
     CostRow,
     Grid,
+    InvestmentPeriod,
     Output,
     Ratings,
     Resource,
@@ -49,6 +50,7 @@ from topology.pypsa.edits import has_edited_budgets, has_edited_costs
 from topology.pypsa.elements import BRANCHES, CONVERTERS, STORES, Element, Elements, compact, lacks_circuits
 from topology.pypsa.emissions import EmissionReader
 from topology.pypsa.operation import Operation, operation_of
+from topology.pypsa.periods import network_of_period
 from topology.pypsa.plan import NEW_PLAN, Following, Plan, Reasons, reasons_to_plan, with_results
 from topology.pypsa.power_flow import as_in_power_flow, is_for_power_flow
 from topology.pypsa.rare import is_rare_limit, rare_reasons, without_slack_rules
@@ -92,7 +94,13 @@ def read_pypsa(path: Path, *, plan: Following = False, sizes: ExtendableSizes = 
     """Read the network at `path`. For `plan` and `sizes`, see `case_of_network`."""
     network, warnings = _loaded(path)
     case = case_of_network(network, str(path), plan=plan, sizes=sizes)
-    return replace(case, warnings=(*dict.fromkeys(warnings), *case.warnings))
+    return with_each_period(case, lambda read: replace(read, warnings=(*dict.fromkeys(warnings), *read.warnings)))
+
+
+def with_each_period(case: Case, change: Callable[[Case], Case]) -> Case:
+    """Apply a change to a case, and to the cases of its investment periods."""
+    periods = tuple(period._replace(case=period.case and change(period.case)) for period in case.investment_periods)
+    return change(replace(case, investment_periods=periods) if periods else case)
 
 
 def _loaded(path: Path) -> tuple[Any, list[Diagnostic]]:
@@ -121,15 +129,28 @@ def case_of_network(network: Any, source: str, *, plan: Following = False, sizes
     entries = account_of(network, source).entries
     elements = Elements(source, network, has_candidates=sizes is not None)
     candidates = None if sizes is None else CandidateReader(elements, sizes)
-    reader = _Reader(elements, "never" if candidates else plan)
-    case = reader.case(Path(source).stem).with_account(entries)
-    return replace(case, expansion=candidates.expansion(reader.parts)) if candidates else case
+
+    def case_of(elements: Elements, candidates: CandidateReader | None) -> Case:
+        reader = _Reader(elements, "never" if candidates else plan, is_for_search=sizes == "largest")
+        case = reader.case(Path(source).stem).with_account(entries)
+        return replace(case, expansion=candidates.expansion(reader.parts)) if candidates else case
+
+    case = case_of(elements, candidates)
+    if not (candidates and candidates.has_periods):
+        return case
+    periods = []
+    for year, weight, years in network.investment_period_weightings[["objective", "years"]].itertuples():
+        living = Elements(source, network_of_period(network, year), has_candidates=True)
+        of_period = case_of(living, CandidateReader(living, "largest", whole=candidates))
+        start_s = next((period.start_s for period in case.investment_periods if period.year == year), 0)
+        periods.append(InvestmentPeriod(start_s, int(year), float(weight), float(years), of_period))
+    return replace(case, investment_periods=tuple(periods))
 
 
 class _Reader:
     """Collects the parts of a case."""
 
-    def __init__(self, elements: Elements, plan: Following) -> None:
+    def __init__(self, elements: Elements, plan: Following, *, is_for_search: bool) -> None:
         self._is_for_power_flow = is_for_power_flow(elements)
         if self._is_for_power_flow:
             elements = Elements(elements.source, as_in_power_flow(elements.network))
@@ -141,7 +162,8 @@ class _Reader:
         self._named = defaultdict[tuple[Code, str], list[str]](list)
         self._expansion = _expansion_warnings(elements)
         self._plans_all = plan in (True, "new")
-        self._rare = rare_reasons(elements, self._stores)
+        # A search for sizes keeps each rare rule, or refuses it.
+        self._rare = {} if is_for_search else rare_reasons(elements, self._stores)
         self._reasons: Reasons = {}
         self._plan: Plan | None = None
         self._origin = ""
@@ -241,7 +263,7 @@ class _Reader:
     def _all_costs(self) -> tuple[CostRow, ...]:
         """PyPSA saves no `marginal_cost` of 0. So a unit without a cost is free, unless the whole network has none."""
         has_costs = self._costs or any(store["marginal_cost"].any() for store in self._bidding.values())
-        if not has_costs:
+        if not (has_costs or self._elements.has_candidates):
             return tuple(self._costs)
         priced = {cost.resource for cost in self._costs}
         return (*self._costs, *(CostRow(name, (0.0, 0.0)) for name in self._at_buses if name not in priced))

@@ -18,6 +18,7 @@ from gridaccord.studies.parts.inputs import Inputs, SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
 from gridaccord.studies.sizing.choosing import choose_sizes
 from gridaccord.studies.sizing.inputs import as_in_search
+from gridaccord.studies.sizing.periods import has_own_periods
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import TaskPool
@@ -48,6 +49,9 @@ def value_changes(
         if scenario.periods:
             remedy = "choose the sizes without it, and then value the scenario that the search writes for a period"
             raise ConfigurationError(f"periods: `benefit` compares two grids in one period; {remedy}")
+        if has_own_periods(case):
+            remedy = "choose the sizes without it, and then value the scenario that the search writes"
+            raise ConfigurationError(f"`benefit` cannot follow a search over investment periods; {remedy}")
         sizing = choose_sizes(scenario, case, output, tasks, weather)
         scenario = scenario.model_copy(update={"sizes": sizing.sizes})
         case = scenario.read_case()

@@ -20,7 +20,7 @@ import numpy as np
 from gridaccord.studies.sizing.year import has_own_switch
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
-from topology.expansion import Candidate, Expansion
+from topology.expansion import Candidate, Expansion, SizeLimit
 
 
 class Decision(NamedTuple):
@@ -134,6 +134,25 @@ class Decisions:
             room = self.all[number].high - self.all[number].existing
             self.rows.append(Row(Sum.of([(1.0, self.added([number])), (-room, switch)]), -inf, 0.0))
         return switch
+
+    def add_lasting_limit(self, limit: SizeLimit) -> None:
+        """Add a limit on candidates that each have one size, but may live in different periods.
+
+        A period without foresight must leave room for the later candidates. So each period that adds one gets a row.
+        """
+        first = {name: next(at for at, own in enumerate(self.candidates) if name in own) for name in limit.weights}
+        for period in sorted({*first.values()}):
+            terms = []
+            lowest = limit.lowest
+            highest = limit.highest
+            for name, weight in limit.weights.items():
+                if first[name] <= period:
+                    terms.append((weight, self.size(name, first[name])))
+                    continue
+                later = self.candidates[first[name]][name]
+                lowest -= max(weight * later.least, weight * later.most)
+                highest -= min(weight * later.least, weight * later.most)
+            self.rows.append(Row(Sum.of(terms), lowest, highest, period, limit.name))
 
     def views(self) -> list[View]:
         """Return the view of each period. Call this after the last `switch`."""

@@ -15,7 +15,7 @@ from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, w
 from gridaccord.studies.parts.inputs import SentScenario, market_identity, sent_case
 from gridaccord.studies.refilling import with_first_energy_kept
 from gridaccord.studies.sizing.decisions import Decisions
-from gridaccord.studies.sizing.periods import Period, periods_of
+from gridaccord.studies.sizing.periods import Period, has_own_periods, periods_of
 from gridaccord.studies.sizing.rules import NamedSizes, add_rules
 from gridaccord.studies.sizing.year import YearInput
 from gridaccord_base.errors import ConfigurationError, GridAccordError
@@ -26,7 +26,8 @@ from topology.grid import Case
 _KEEP_ROUNDS = ("alternatives", "sizing_gap", "sizing_time_s")
 """A search can resume with other values of these keys."""
 _LATER = "leave it out for the search, and study the chosen `sizes` with it"
-_NOT_LINEAR = ("day_ahead", "commitment", "strategies", "losses", "voltage", "bid_in_parent")
+_FIRST_GUESS = "sizes that are chosen without it can cost far more, so compare several `sizes` in studies with it"
+_NOT_LINEAR = ("day_ahead", "strategies", "losses", "voltage", "bid_in_parent")
 """With these keys, the cost of a year is not that of one linear program."""
 
 
@@ -46,6 +47,7 @@ class Inputs(NamedTuple):
     """The weather `years` of all periods, and their scenarios `in_weather`.
 
     The weight of a year is its probability times the weight of its period.
+    If the periods are those of a PyPSA `network`, each of its candidates has one size, and its limits span them all.
     """
 
     scenario: Scenario
@@ -53,6 +55,7 @@ class Inputs(NamedTuple):
     years: Sequence[YearInput]
     weights: Sequence[float]
     in_weather: Sequence[Scenario]
+    network: Expansion | None = None
 
     def identity(self) -> dict[str, Any]:
         """Return all that the rounds depend on. For a large case in memory, this takes seconds."""
@@ -64,12 +67,17 @@ class Inputs(NamedTuple):
         series = (scenario.identity.get("series") for scenario in self.in_weather)
         weather = {year.name: files for year, files in zip(self.years, series, strict=True)}
         bounds = repr([period.expansion[:2] for period in self.periods])
+        if self.network:
+            bounds += repr(self.network.limits)
+            settings["periods"] = [period.period.scenario.case_hashes for period in self.periods]
         return settings | {"weather": weather, "weights": self.weights, "bounds": bounds}
 
     def named_sizes(self) -> NamedSizes:
         """Return the candidates with their decisions and rules. Raises ConfigurationError."""
         years = [entry.year for entry in self.scenario.periods]
         decisions = Decisions([period.expansion for period in self.periods], years)
+        for limit in self.network.limits if self.network else ():
+            decisions.add_lasting_limit(limit)
         named = NamedSizes(decisions, [period.candidates for period in self.periods])
         add_rules(named, self.scenario.rules, [period.period.year for period in self.periods])
         return named
@@ -84,7 +92,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> 
     years: list[YearInput] = []
     weights: list[float] = []
     in_weather: list[Scenario] = []
-    for number, period in enumerate(periods_of(scenario, weather)):
+    for number, period in enumerate(periods_of(scenario, case, weather)):
         variants = _variants(period, case)
         stated = weather_weights(period.weather)
         for name, varied, content in variants:
@@ -95,7 +103,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> 
         given = variants[0][2].expansion or Expansion()
         limits = (*given.limits, *_orders(in_weather[numbers.start :], given.candidates, scenario))
         periods.append(PeriodInputs(period, given.candidates, Expansion((*years[-1].candidates,), limits), numbers))
-    return Inputs(scenario, periods, years, weights, in_weather)
+    return Inputs(scenario, periods, years, weights, in_weather, case.expansion if has_own_periods(case) else None)
 
 
 def _variants(period: Period, case: Case) -> list[tuple[str, Scenario, Case]]:
@@ -164,11 +172,16 @@ def _orders(in_weather: Sequence[Scenario], candidates: Sequence[Candidate], pla
 def _check(scenario: Scenario, case: Case, expansion: Expansion) -> None:
     kinds = {candidate.kind for candidate in expansion.candidates}
     refusals = (
+        (scenario.commitment, "`commitment`", _FIRST_GUESS),
         *((getattr(scenario, key), f"`{key}`", _LATER) for key in _NOT_LINEAR),
         (scenario.bidders, "`feeders` that bid", "give them `bids: false` for the search"),
         (scenario.pricing != "nodal", f"`pricing: {scenario.pricing}`", _LATER),
         (case.planned_by_pypsa, "elements that follow PyPSA's plan", "set `plan` to never"),
-        (len({period.year for period in case.investment_periods}) > 1, "several investment periods", "give one"),
+        (
+            len({period.year for period in case.investment_periods}) > 1,
+            "several investment periods without `extendable`",
+            "add that key, and make the candidates extendable in PyPSA",
+        ),
         ("line" in kinds and scenario.violation_price, "`violation_price` together with a candidate line", _LATER),
         (scenario.idle_stores and kinds & {"store", "energy"}, "`idle_stores` with a candidate store", "leave it out"),
         (has_quadratic_costs(case) and not scenario.segments, "quadratic costs", "cut them into steps with `segments`"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from math import ceil
 from typing import Any, NamedTuple
 
 from gridaccord.inputs.variants.candidates import CandidateEntry
@@ -12,6 +13,7 @@ from gridaccord.scenario.scenario import PLAN_KEYS, Scenario
 from gridaccord.studies.adequacy.inputs import WeatherSource, with_series_replaced
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
+from topology.grid import Case
 
 _OF_THE_MARKET = ("demand_factor", "co2_limit_t", "co2_price")
 
@@ -29,8 +31,18 @@ class Period(NamedTuple):
     weather: WeatherSource | None
 
 
-def periods_of(scenario: Scenario, weather: WeatherSource | None) -> Iterator[Period]:
+def has_own_periods(case: Case) -> bool:
+    """Return whether a case is a PyPSA network whose investment periods are those of the search."""
+    return any(period.case for period in case.investment_periods)
+
+
+def periods_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> Iterator[Period]:
     """Yield the periods of a search. Raises ConfigurationError."""
+    if has_own_periods(case):
+        _check_beside_own_periods(scenario, case)
+        for period in case.investment_periods:
+            yield Period(period.year, ceil(period.years), period.weight, scenario.holding(period.case), weather)
+        return
     if not scenario.periods:
         yield Period(None, 1, 1.0, scenario, weather)
         return
@@ -44,6 +56,19 @@ def periods_of(scenario: Scenario, weather: WeatherSource | None) -> Iterator[Pe
         ages = range(entry.year - first_year, entry.year - first_year + years)
         weight = sum((1 + scenario.discount_rate) ** -age for age in ages)
         yield Period(entry.year, years, weight, _with_candidates_of(lasting, entry.year), weather)
+
+
+def _check_beside_own_periods(scenario: Scenario, case: Case) -> None:
+    if scenario.periods:
+        raise ConfigurationError("periods: the PyPSA network has its own investment periods; leave this key out")
+    if scenario.start or scenario.intervals:
+        problem = "sizing cannot follow `start` or `intervals` in a network with investment periods"
+        raise ConfigurationError(f"{problem}; choose the snapshots of each period in PyPSA")
+    # Without foresight, each period is solved alone, as in PyPSA's myopic runs. So each closes its own cycles.
+    if scenario.foresight and case.expansion and (stores := case.expansion.long_cycles):
+        problem = f"sizing cannot follow a store whose cycle spans several investment periods ({', '.join(stores)})"
+        remedy = "set `cyclic_state_of_charge_per_period` or `e_cyclic_per_period`, or give `foresight: false`"
+        raise ConfigurationError(f"{problem}; {remedy}")
 
 
 def _lengths(periods: Sequence[PlanPeriod]) -> list[int]:

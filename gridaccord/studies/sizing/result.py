@@ -39,6 +39,7 @@ class Sizing:
     """The sizes with the least expected cost. Money is for the studied hours, as the years' weighted mean.
 
     In a plan with periods, money is the present value of all their years, and sizes are those of the last period.
+    In a PyPSA network with investment periods, each element has one size for its whole life, and `sizes` has them all.
     """
 
     name: str
@@ -80,7 +81,7 @@ class Sizing:
     """By period and id: the columns of `candidates` with yearly money, and the size that is `built` in that period.
     Closed capacity counts as negative."""
     scenarios: dict[int, Scenario] = field(repr=False, default_factory=dict)
-    """The scenario of each period, with its `sizes`."""
+    """The scenario of each period, with its `sizes`. For a PyPSA network, `scenario` has all periods instead."""
     alternatives: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """By the name `of` some candidates and the `extreme` (least or most): the `size` of a nearly optimal plan, its
     `total_cost`, and all its `sizes`. No plan within the stated share of the least cost goes beyond the `bound`."""
@@ -144,7 +145,7 @@ def sizing_of(
         f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
         for year, of_year in zip(inputs.years, facts, strict=True)
     }
-    diagnostics = [*_of_search(inputs, tables[-1], gap, penalty, abs(cost)), *_of_model(inputs, facts, years)]
+    diagnostics = [*_of_search(inputs, tables, gap, penalty, abs(cost)), *_of_model(inputs, facts, years)]
     scenarios = []
     for own, sized in zip(inputs.periods, tables, strict=True):
         # A later study needs one weather. Without it, a new wind farm would always have its full power.
@@ -157,7 +158,7 @@ def sizing_of(
         name=scenario.name,
         currency=scenario.market.asset,
         hours=period_hours(inputs, facts, 0),
-        sizes=_sizes(tables[-1]),
+        sizes=_sizes(table if inputs.network else tables[-1]),
         total_cost=cost,
         gap=gap,
         lower_bound=sum(stage.outcome.bounds.lower_bound for stage in stages),
@@ -176,17 +177,16 @@ def sizing_of(
             },
             names=["weather_year", "time"],
         ),
-        alternatives=_alternatives(named, alternatives),
+        alternatives=_alternatives(inputs, named, alternatives),
     )
     first_years = [own.period.year for own in inputs.periods if own.period.year is not None]
     if not first_years:
         return sizing
-    return replace(
-        sizing,
-        periods=_periods(inputs, years, tables),
-        pathway=pd.concat(dict(zip(first_years, tables, strict=True)), names=["period", "id"]),
-        scenarios=dict(zip(first_years, scenarios, strict=True)),
-    )
+    pathway = pd.concat(dict(zip(first_years, tables, strict=True)), names=["period", "id"])
+    sizing = replace(sizing, periods=_periods(inputs, years, tables), pathway=pathway)
+    if inputs.network:
+        return replace(sizing, scenario=sizing.scenario.holding(scenario).model_copy(update={"sizes": sizing.sizes}))
+    return replace(sizing, scenarios=dict(zip(first_years, scenarios, strict=True)))
 
 
 def _sizes(table: pd.DataFrame) -> dict[str, float]:
@@ -203,7 +203,7 @@ def _of_all_periods(inputs: Inputs, tables: Sequence[pd.DataFrame]) -> pd.DataFr
     )
     by_id = pd.concat(weighted).drop(columns="built").groupby("id", sort=False)
     table = by_id.last().assign(existing=by_id["existing"].first(), **by_id[money].sum())
-    return table.assign(size=table["size"] * table.index.isin(tables[-1].index))
+    return table if inputs.network else table.assign(size=table["size"] * table.index.isin(tables[-1].index))
 
 
 def _periods(inputs: Inputs, years: pd.DataFrame, tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
@@ -221,12 +221,13 @@ def _periods(inputs: Inputs, years: pd.DataFrame, tables: Sequence[pd.DataFrame]
     return pd.DataFrame.from_dict(rows, orient="index").rename_axis("period")
 
 
-def _alternatives(named: NamedSizes, alternatives: Sequence[Alternative]) -> pd.DataFrame:
+def _alternatives(inputs: Inputs, named: NamedSizes, alternatives: Sequence[Alternative]) -> pd.DataFrame:
     if not alternatives:
         return pd.DataFrame()
-    last = len(named.in_period) - 1
+    periods = [*enumerate(named.in_period)][0 if inputs.network else -1 :]
+    last = {name: period for period, names in periods for name in names}
     sizes = [
-        {name: round(named.size(name, last).at(one.variables), DIGITS) + 0.0 for name in named.in_period[last]}
+        {name: round(named.size(name, period).at(one.variables), DIGITS) + 0.0 for name, period in last.items()}
         for one in alternatives
     ]
     table = pd.DataFrame(alternatives).drop(columns="variables").assign(sizes=sizes).set_index(["of", "extreme"])
@@ -240,7 +241,9 @@ def _of_weather(scenario: Scenario, in_weather: Scenario, year: str, count: int)
         yield codes.SIZED_IN_ONE_WEATHER(problem, [year], codes.SIZED_IN_ONE_WEATHER.remedy)
 
 
-def _of_search(inputs: Inputs, table: pd.DataFrame, gap: float, penalty: float, cost: float) -> Iterator[Diagnostic]:
+def _of_search(
+    inputs: Inputs, tables: Sequence[pd.DataFrame], gap: float, penalty: float, cost: float
+) -> Iterator[Diagnostic]:
     wanted = inputs.scenario.sizing_gap
     if gap > wanted:
         yield codes.SIZING_GAP(f"the search has stopped at a gap of {gap:.2g}, and misses {wanted:g}")
@@ -249,14 +252,15 @@ def _of_search(inputs: Inputs, table: pd.DataFrame, gap: float, penalty: float, 
         yield codes.SIZES_BREAK_LIMIT(problem, remedy=codes.SIZES_BREAK_LIMIT.remedy)
     capped = [
         candidate.id
-        for candidate, row in zip(inputs.periods[-1].candidates, table.to_dict("records"), strict=True)
+        for period, table in zip(inputs.periods, tables, strict=True)
+        for candidate, row in zip(period.candidates, table.to_dict("records"), strict=True)
         if candidate.is_unbounded
         and row["income_per_unit"] > row["cost_per_unit"]
         and row["size"] > (1 - wanted) * candidate.most - candidate.module
     ]
     if capped:
         problem = "[candidate has|candidates have] the size that only stands for no limit"
-        yield codes.SIZE_WITHOUT_LIMIT.counted(problem, capped, codes.SIZE_WITHOUT_LIMIT.remedy)
+        yield codes.SIZE_WITHOUT_LIMIT.counted(problem, [*dict.fromkeys(capped)], codes.SIZE_WITHOUT_LIMIT.remedy)
 
 
 def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame) -> Iterator[Diagnostic]:

@@ -217,10 +217,21 @@ def test_a_rule_is_refused_by_name(rule, attributes):
         ga.Study(with_plant(**attributes), extendable=True).size()
 
 
-def test_periods_and_copies_are_refused_by_name():
+def test_copies_are_refused_by_name():
     network = with_plant()
     with pytest.raises(ga.GridAccordError, match="unit new is extendable, so no entry can change or copy it"):
         ga.Study(network, extendable=True, changes=[{"add": "unit", "id": "twin", "like": "new"}])
-    network.investment_periods = [2030, 2040]
-    with pytest.raises(ga.GridAccordError, match="investment periods"):
-        ga.Study(network, extendable=True)
+
+
+def test_the_ramps_of_a_modular_plant_pass_strict():
+    def network():
+        return with_plant(p_nom_mod=20, p_nom_max=200, ramp_limit_up=0.1, ramp_limit_down=0.1)
+
+    sizing = ga.Study(network(), extendable=True, strict=True).size()
+    assert sizing.total_cost == pytest.approx(optimized(network()))
+    assert sizing.total_cost > optimized(with_plant(p_nom_mod=20, p_nom_max=200))
+
+
+def test_the_refusal_of_commitment_warns_of_sizes_without_it():
+    with pytest.raises(ga.GridAccordError, match="without it can cost far more, so let PyPSA choose them"):
+        ga.Study(with_plant(committable=True, p_min_pu=0.5), extendable=True)
