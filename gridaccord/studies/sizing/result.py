@@ -30,6 +30,7 @@ from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import YearFacts
 from gridaccord_base.diagnostics import Diagnostic, records
 from topology.budgets import without_budgets
+from topology.codes import FORMAT_CONVENTION
 
 _LEAST_MWH = 0.005
 
@@ -264,7 +265,12 @@ def _of_search(
 
 
 def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame) -> Iterator[Diagnostic]:
-    if lines := [*dict.fromkeys(line for year in facts for line in year.meshed_lines)]:
+    meshed = dict.fromkeys(line for year in facts for line in year.meshed_lines)
+    listed = {entry.id for entry in inputs.scenario.candidates}
+    # A PyPSA network itself states that an extendable line has one reactance at any size.
+    if lines := [line for line in meshed if line not in listed]:
+        yield FORMAT_CONVENTION.counted("[line keeps its|lines keep their] reactance at any size, as in PyPSA", lines)
+    if lines := [line for line in meshed if line in listed]:
         problem = "[line keeps its|lines keep their] reactance at any size, although more circuits would lower it"
         yield codes.FIXED_REACTANCE.counted(problem, lines, codes.FIXED_REACTANCE.remedy)
     # Energy is not discounted, so each period counts with the number of its years.

@@ -80,7 +80,7 @@ def random_network(seed):
 @pytest.mark.parametrize("seed", range(12))
 def test_the_least_cost_is_that_of_pypsa(seed):
     network = random_network(seed)
-    sizing = size(network, sizing_gap=1e-6, accept=["fixed-reactance"])
+    sizing = size(network, sizing_gap=1e-6)
     assert sizing.total_cost == pytest.approx(optimized(network), rel=3e-6)
 
 
