@@ -88,14 +88,16 @@ class Study:
         }
         reading["allow_unread"] = reading["allow_unread"] is True
         additions = (keys.get(key, isinstance(source, Scenario) and getattr(source, key)) for key in _ADDITIONS)
-        if reading["plan"] is True and any(additions):
+        factor = keys.get("demand_factor", source.demand_factor if isinstance(source, Scenario) else 1)
+        if reading["plan"] is True and (any(additions) or factor != 1):
             reading["plan"] = False  # As in `Scenario.following`.
         sizing = {key: getattr(source, key) for key in _READ_SIZES} if isinstance(source, Scenario) else {}
         sizing |= plain({key: keys[key] for key in _READ_SIZES if key in keys})
         sized = validated(Scenario, {"name": "", "case": Path(), **sizing})
         if isinstance(source, Scenario):
             sizing = {key: getattr(sized, key) for key in _READ_SIZES}
-            bare = source.model_copy(update={**reading, **sizing, "series": (), **dict.fromkeys(_ADDITIONS, ())})
+            unchanged = {"series": (), "demand_factor": 1.0, **dict.fromkeys(_ADDITIONS, ())}
+            bare = source.model_copy(update={**reading, **sizing, **unchanged})
             case = bare.with_extendable_sizes(bare.read_bare_case())
             document, held = source.model_dump(mode="json"), source.held_case and case
         else:

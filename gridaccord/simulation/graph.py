@@ -86,8 +86,9 @@ class Origin(SharedByCopies):
         if self.scenario.voltage and not self.scenario.splits_loads:
             # The scenario's series of demand include the batteries and roofs, and will be the case's own now.
             case = replace(case, reactive=replace(case.reactive, parts={}))
-        # The case has the series, the changes and the sizes already.
-        applied = {key: Scenario.model_fields[key].default for key in ("series", "changes", *SIZING_KEYS, *SEARCH_KEYS)}
+        # The case has the series, the changes, the demand and the sizes already.
+        keys = ("series", "changes", "demand_factor", *SIZING_KEYS, *SEARCH_KEYS)
+        applied = {key: Scenario.model_fields[key].default for key in keys}
         return self.scenario.without_feeders().model_copy(update=applied).holding(replace(case, expansion=None))
 
 

@@ -9,6 +9,7 @@ links     adds and changes links, also those with losses or a cost
 units     adds and changes units, with their costs and rules
 stores    adds, changes and removes stores
 cases     applies all entries to a case, and checks the result
+demand    multiplies all demand by one factor
 candidates  entries whose sizes a study chooses
 pathways  the periods of a plan, the rules between its candidates, and its alternatives
 """

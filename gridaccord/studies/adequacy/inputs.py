@@ -41,7 +41,7 @@ from topology.validation import outage_rate_problem
 USED_KEYS = (
     *("name", "case", "allow_unread", "convention", "changes", "feeders", "regions", "seed"),
     *("load_profile", "series", "ignore_series", "start", "intervals", "batteries", "idle_stores"),
-    *("strict", "accept", *SIZING_KEYS, *SEARCH_KEYS),
+    *("demand_factor", "strict", "accept", *SIZING_KEYS, *SEARCH_KEYS),
 )
 _AS_SERIES = "leave this key out, and give their power as a series of demand or of a unit"
 REFUSED_KEYS = {

@@ -59,7 +59,7 @@ _FAILURES = (
     StrictError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
-_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "feeders", "day_ahead", *SIZING_KEYS)
+_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "feeders", "demand_factor", "day_ahead", *SIZING_KEYS)
 Row = dict[str, JsonValue]
 
 

@@ -53,6 +53,7 @@ CHANGES = {
     "series": ([{"file": "load.csv", "element": "demand", "id": "b"}], {}),
     "changes": ([{"change": "unit", "id": "wind", "max_mw": 20}], {}),
     "feeders": ([{"case": "feeder", "buses": ["c"], "external_grid": "supply"}], {}),
+    "demand_factor": (1.2, {}),
     "candidates": ([NEW_SUN | {"bus": "c"}], {"candidates": [NEW_SUN], "sizes": {"sun": 20}}),
     "sizes": ({"sun": 20}, {"candidates": [NEW_SUN], "sizes": {}}),
     "extendable": (True, {"case": "extendable.nc", "sizes": {}}),
