@@ -32,7 +32,7 @@ from gridaccord.simulation.budget_horizon import BudgetHorizon, searched_program
 from gridaccord.simulation.cycles import Cycles, cheapest_cycles, cycles_of, with_cycles
 from gridaccord_base.diagnostics import Diagnostic
 from topology.budgets import budget_doubt, can_be_broken, has_users, is_whole_period
-from topology.grid import Case
+from topology.grid import Budget, Case
 
 _FIRM = 0.5
 _FIRMNESS_OF_ROUNDS = (0, _FIRM, 0, 0, 0, 0, 0, 0)
@@ -58,7 +58,7 @@ def planned_period(
         whole = market_of(scenario, content, on_chains=False, with_plans=False, intervals=intervals)
         return (whole.ahead or whole).reshaped(reshapes)
 
-    if not case.budgets or not _needs_allotment(market := market_with(case)):
+    if not _has_budgets(scenario, case) or not _needs_allotment(market := market_with(case)):
         return *cheapest_cycles(scenario, case, intervals, reshapes), None
     market = market.focused()
     cyclic = {row.resource for row in case.stores if row.cyclic}
@@ -84,11 +84,16 @@ def planned_period(
     return cycles, None, _final_allotment(market, best, bound)
 
 
-def binding_budget_doubts(scenario: Scenario, case: Case) -> list[Diagnostic]:
-    """Return a doubt about each budget that has a shadow price, for a market that will not plan for it."""
-    allotment = planned_period(scenario, case)[2] if case.budgets else None
-    priced = zip(case.budgets, allotment.prices, strict=True) if allotment else ()
+def binding_budget_doubts(scenario: Scenario, case: Case, budgets: Sequence[Budget]) -> list[Diagnostic]:
+    """Return a doubt about each of a market's `budgets` that has a shadow price, if it will not plan for them."""
+    allotment = planned_period(scenario, case)[2] if _has_budgets(scenario, case) else None
+    priced = zip(budgets, allotment.prices, strict=True) if allotment else ()
     return [budget_doubt(budget.subject) for budget, price in priced if price]
+
+
+def _has_budgets(scenario: Scenario, case: Case) -> bool:
+    """The scenario's limit on CO2 joins the budgets only in the case of a market."""
+    return bool(case.budgets) or scenario.co2_limit_t is not None
 
 
 def _gap_warnings(gap: float, wanted: float | None) -> tuple[Diagnostic, ...]:

@@ -10,6 +10,7 @@ units     adds and changes units, with their costs and rules
 stores    adds, changes and removes stores
 cases     applies all entries to a case, and checks the result
 demand    multiplies all demand by one factor
+co2_limit  turns a yearly limit on CO2 into a budget
 candidates  entries whose sizes a study chooses
 pathways  the periods of a plan, the rules between its candidates, and its alternatives
 """

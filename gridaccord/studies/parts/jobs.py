@@ -76,12 +76,13 @@ class Job:
         errors = cost_errors([part["accuracy"] for part in notes], totals)
         kept = kept_in_parts([part.get("kept_rules", ({}, {})) for part in notes])
         diagnostics = without_kept_rules(study_diagnostics(notes, totals), kept)
-        if self.case.budgets:
+        if budgets := self.spans[0].budgets:
             usages = [*map(Usage.joined, zip(*(part["budgets"] for part in notes), strict=True))]
             allotment = self.spans[0].allotment
-            diagnostics = without_kept_budgets(diagnostics, self.case, usages, allotment.prices if allotment else ())
+            case = replace(self.case, budgets=budgets)
+            diagnostics = without_kept_budgets(diagnostics, case, usages, allotment.prices if allotment else ())
             if allotment:
-                errors = with_budget_errors(errors, self.case.budgets, usages, allotment)
+                errors = with_budget_errors(errors, budgets, usages, allotment)
         with self.inputs.scenario.opened() as scenario:
             distance = distance_warnings(errors, totals["total_cost"], dict(scenario))
         self.folder.finish(diagnostics=[*diagnostics, *distance], errors=errors)

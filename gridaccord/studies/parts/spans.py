@@ -30,7 +30,7 @@ from gridaccord_base.diagnostics import without
 from gridaccord_base.errors import ConfigurationError
 from topology.budgets import without_budgets
 from topology.codes import COMMITMENT_IGNORED
-from topology.grid import Case
+from topology.grid import Budget, Case
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +60,8 @@ class Span:
     """The committed units at `start_s`. They are passed on like the `taps`."""
     real_levels_wh: Mapping[str, int] = field(default_factory=dict)
     """The levels at `start_s` after redispatch, if the part before has not left the planned levels."""
+    budgets: tuple[Budget, ...] = field(default=(), repr=False, compare=False)
+    """The budgets of the whole study. Only its first part has them."""
 
     @property
     def is_last(self) -> bool:
@@ -147,6 +149,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         own_values = {at: values[at] for at in own_wh if at in values}
         excerpts = followed.excerpts_of(_numbers(market, *ends) for ends in pairwise(times_s)) if followed else {}
         span = Span(*times_s, stop - first, own_wh, own_values, cycles, _packed(excerpts), study_id)
+        span = span if first else replace(span, budgets=market.case.budgets)
         spans.append(replace(span, allotment=allotment and allotment.between(span.warm_up_s, span.horizon_s)))
     return spans
 

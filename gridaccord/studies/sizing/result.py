@@ -29,7 +29,6 @@ from gridaccord.studies.sizing.rules import NamedSizes
 from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import YearFacts
 from gridaccord_base.diagnostics import Diagnostic, records
-from topology.budgets import without_budgets
 
 _LEAST_MWH = 0.005
 
@@ -141,8 +140,7 @@ def sizing_of(
     gap = max(stage.outcome.bounds.gap or 0.0 for stage in stages)
     penalty = float(np.dot(inputs.weights, [cut.penalty for cut in cuts]))
     of_markets = {
-        f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
-        for year, of_year in zip(inputs.years, facts, strict=True)
+        f"weather year {year.name}": of_year.diagnostics for year, of_year in zip(inputs.years, facts, strict=True)
     }
     diagnostics = [*_of_search(inputs, tables[-1], gap, penalty, abs(cost)), *_of_model(inputs, facts, years)]
     scenarios = []

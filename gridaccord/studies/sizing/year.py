@@ -27,7 +27,7 @@ from gridaccord.studies.sizing.overloads import LimitRows, TriedGrid
 from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray, IntArray
-from topology.budgets import is_whole_period
+from topology.budgets import is_whole_period, without_budgets
 from topology.codes import COMMITMENT_IGNORED
 from topology.composites import circuits_named
 from topology.dc import splitting_branches
@@ -143,6 +143,7 @@ class SizedYear:
         self._shed_price = lost_load_per_mwh
         ends = {line.id: (line.from_bus, line.to_bus) for line in case.grid.branches}
         place_of = case.grid.bus_position
+        diagnostics = without_budgets((*case.diagnostics, *market.notes), case)
         self.facts = YearFacts(
             hours,
             len(market.intervals),
@@ -150,7 +151,7 @@ class SizedYear:
             self._meshed_lines(),
             # The reader cannot know that a search keeps ramps. It refuses all other rules of commitment.
             (
-                *without((*case.diagnostics, *market.notes), *[COMMITMENT_IGNORED] * bool(year.ramps)),
+                *without(diagnostics, *[COMMITMENT_IGNORED] * bool(year.ramps)),
                 *self._free_energy(cyclic),
             ),
             tuple(place_of),

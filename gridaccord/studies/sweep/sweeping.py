@@ -260,6 +260,7 @@ def _with_cases(
     for number, combination in combinations.items():
         scenario = combination.scenario
         key = repr([getattr(scenario, name) for name in _OF_CASE])
+        key += repr(scenario.co2_limit_t is None)  # A limit refuses a case in which nothing emits.
         if scenario.feeders:
             key += repr((scenario.load_profile, any(entry.varies for entry in scenario.feeders) and str(scenario.seed)))
         if key not in read_whole and scenario.series:

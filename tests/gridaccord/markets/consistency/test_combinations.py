@@ -19,6 +19,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWar
 RING = Path(__file__).with_name("option_pairs")
 """Four regions in a ring. The last one has a feeder."""
 CARRIERS = ROOT / "examples/carriers/grid"
+STOVE = {"add": "unit", "id": "stove", "bus": "c", "max_mw": 1, "marginal_cost": 9, "co2_t_per_mwh": 1}
 KEYS = {
     Option.CHAINS: {},
     Option.COMMITMENT: {"commitment": True},
@@ -33,6 +34,7 @@ KEYS = {
     Option.RELAXED_MINIMUMS: {"minimums": "relaxed"},
     Option.SAVED: {"saved": True},
     Option.CO2_PRICE: {"co2_price": 9},
+    Option.CO2_LIMIT: {"co2_limit_t": 9, "changes": [STOVE]},
     Option.MANY_SEGMENTS: {"segments": STEPS_MAX + 1},
     Option.OTHER_PRICING: {"pricing": "zonal"},
     Option.PAY_AS_BID: {"pricing": "pay-as-bid"},

@@ -92,6 +92,7 @@ CHANGES = {
     "min_margin": (1, {"pricing": "flow-based", "regions": "2"}),
     "part_days": (1, {"case": "undated", "load_profile": TWO_DAYS}),
     "co2_price": (30, {}),
+    "co2_limit_t": (20_000, {}),
     "batteries": ([AT | {"power_mw": 5, "energy_mwh": 9}], {}),
     "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 6}], {}),
     "heat_pumps": (
@@ -111,7 +112,7 @@ CHANGES = {
     "market.window_per_mwh": (40, {}),
 }
 """For each key of the market: a value, and the other keys with which it matters."""
-REFUSED_BY_RUNS = {"plan", "part_days", "pricing", "min_margin", "market.window_per_mwh"}
+REFUSED_BY_RUNS = {"plan", "part_days", "pricing", "min_margin", "co2_limit_t", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
     **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price", "voltage")},
