@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from coordinator.commitment.disclosure import RegionDay, disclose
+from coordinator.commitment.model import Powers
 from coordinator.commitment.outcome import Planned
 from coordinator.commitment.pricing.borders import with_borders
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
@@ -14,7 +15,7 @@ from coordinator.commitment.pricing.result import LossFlow, with_positions
 from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.commitment.pricing.sold_losses import loss_price_error_per_mwh, sold_losses
 from coordinator.commitment.pricing.step import price_day
-from coordinator.commitment.rehearsal import KnownGrid
+from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
 from coordinator.commitment.turn import Checks, read_disclosures
 from coordinator.market.offers import MarketRules
 
@@ -55,6 +56,19 @@ class Sale(NamedTuple):
         losses = sold_losses(priced, known.latest) if known.has_losses else None
         if losses:
             planned = planned._replace(loss_price_error_per_mwh=loss_price_error_per_mwh(priced, losses, known.latest))
-        sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses)
+        stated_w = _stated_losses_w(day.region, known.latest[: len(priced.terms.intervals)])
+        sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses, stated_losses_w=stated_w)
         plan = with_positions(planned.plan, priced.positions)
         return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)
+
+
+def _stated_losses_w(region: str, intervals: Sequence[Rehearsed]) -> tuple[tuple[str, Powers], ...]:
+    """Return the losses that a plan has secured at the heads of a region's bidding feeders, by their terminal."""
+    lost_w: dict[str, list[int]] = {}
+    for number, rehearsed in enumerate(intervals):
+        network = rehearsed.grid.network
+        joined = rehearsed.grid.joined
+        for terminal, line in network.stated_lines.items():
+            if joined is None or joined.names[joined.of_bus.item(network.from_bus.item(line))] == region:
+                lost_w.setdefault(terminal, [0] * len(intervals))[number] = int(network.shift_flow_w.item(line))
+    return tuple((terminal, tuple(powers_w)) for terminal, powers_w in lost_w.items() if any(powers_w))

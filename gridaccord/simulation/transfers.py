@@ -217,7 +217,7 @@ class Transfers:
 
 
 def sold_flows_w(sold: SoldPower, network: DcNetwork) -> FloatArray:
-    """Return the flow that the positions of all regions cause on each branch."""
+    """Return the flow that the positions of all regions cause on each branch, and the stated losses of the plan."""
     site_w = sold.injections_w(
         (link, network.bus_ids[bus], sign)
         for buses, sign in ((network.link_from, -1), (network.link_to, 1))
@@ -225,7 +225,11 @@ def sold_flows_w(sold: SoldPower, network: DcNetwork) -> FloatArray:
     )
     at_sites_w = np.array([site_w[site] for site in network.site_ids], dtype=np.int64)
     injection_w = injection_at_buses(network, at_sites_w) + network.shift_injection_w
-    return np.asarray(network.transfer.flows(injection_w[:, None])[:, 0] + network.shift_flow_w)
+    flow_w = np.asarray(network.transfer.flows(injection_w[:, None])[:, 0] + network.shift_flow_w)
+    stated_w = dict(sold.stated_w)
+    for terminal, line in network.stated_lines.items():
+        flow_w[line] = stated_w.get(terminal, 0)
+    return flow_w
 
 
 def _at_mean_prices(crossings: Iterable[Crossing]) -> Counter[str]:

@@ -59,7 +59,7 @@ class Sharing(Record):
     `reserve_sites` has the region's sites in the area of each reserve. All sites pay for a reserve without an entry.
     """
 
-    ADDED = 1
+    ADDED = 2
     regions: tuple[str, ...] = ()
     uplift_micro: Int128 = 0
     reserve_sites: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -68,6 +68,8 @@ class Sharing(Record):
     """Without day-ahead prices: the lowest offer of any region if it is negative, in micro-units per MWh."""
     feeders_micro: tuple[tuple[str, Height], ...] = ()
     """The region's bidding feeders that have planned units in or below them, each with their planned uplift."""
+    stated_losses_w: tuple[tuple[str, Powers], ...] = ()
+    """With day-ahead prices: the losses in the region's bidding feeders for which room was sold, by their terminal."""
 
 
 def planned_uplift_micro(assets: Assets, plan: Plan, priced: Priced | None = None, lowest_price: int = 0) -> list[int]:

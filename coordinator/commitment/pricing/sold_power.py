@@ -35,13 +35,14 @@ def sold_ranges_w(assets: Assets, plan: Plan, bids: Iterable[Bid], number: int) 
 class SoldPower(Record):
     """The injection at each site after losses, the flow on each link, and the highest power at each terminal.
 
-    `angles` are those of the `Border`.
+    `angles` are those of the `Border`. `stated_w` has the losses in bidding feeders, as the plan has secured them.
     """
 
     site_w: _ByName
     link_w: _ByName
     highest_w: _ByName
     angles: _ByName = ()
+    stated_w: _ByName = ()
 
     @staticmethod
     def of(assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, number: int) -> SoldPower:
@@ -57,9 +58,9 @@ class SoldPower(Record):
         cleared = terms.intervals[number]
         links = (link.name for link in terms.networks[cleared.network].links)
         link_w = tuple(zip(links, cleared.link_w, strict=True))
-        return SoldPower(
-            tuple(site_w.items()), link_w, highest_w, terms.borders[number].angles if terms.borders else ()
-        )
+        angles = terms.borders[number].angles if terms.borders else ()
+        stated_w = tuple((name, lost_w[number]) for name, lost_w in sharing.stated_losses_w) if sharing else ()
+        return SoldPower(tuple(site_w.items()), link_w, highest_w, angles, stated_w)
 
     def injections_w(self, link_ends: Iterable[tuple[str, str, int]]) -> Counter[str]:
         """Return the injection at each site. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""

@@ -57,7 +57,7 @@ def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) ->
     injection_w = injection_at_buses(network, integers(site_w[site] for site in network.site_ids))
     angle_at = dict(sold.angles)
     angle = integers(angle_at.get(network.bus_ids[bus], 0) for bus in region.boundary)
-    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS))
+    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS), dict(sold.stated_w))
 
 
 def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:

@@ -14,7 +14,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.region_history import RegionHistory
-from topology.grid import TERMINAL, terminal_site
+from topology.grid import TERMINAL, is_stated_loss, terminal_site
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
@@ -85,11 +85,14 @@ def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iter
 
 
 def _false_flows(outcome: PublicOutcome, region: int, sold: SoldPower) -> Iterator[tuple[str, str]]:
-    """The day-ahead flow on the terminal of a unit is its position."""
+    """The day-ahead flow on the terminal of a unit is its position. That of a stated loss is in the plan."""
     stated_w = dict(outcome.sold_flow_w)
     position_w = dict(sold.site_w)
     for place in outcome.outages.failing_for_room:
         gate = outcome.flowgates[place]
+        planned_w = dict(sold.stated_w).get(gate.branch, 0)
+        if gate.owner == region and is_stated_loss(gate.branch) and stated_w.get(place) != planned_w:
+            yield gate.branch.removesuffix(TERMINAL), "its region has not stated the loss of its plan to the responders"
         is_own_unit = gate.owner == region and gate.branch.endswith(TERMINAL) and gate.branch in position_w
         if is_own_unit and (place not in stated_w or abs(stated_w[place] - position_w[gate.branch]) > _ROUNDING_W):
             yield gate.branch.removesuffix(TERMINAL), "its region has not stated its position to the responders"

@@ -1,0 +1,51 @@
+"""The money for the room that responders keep for the stated loss of a bidding feeder."""
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.markets.support.secured_cases import LINES, written
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+KEYS = {
+    "security": "unit-engine",
+    "bid_in_parent": ["lane"],
+    "organizations": 1,
+    "devices": {"meters": 10, "flexible_share": 0},
+}
+LANE = {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,600\nlane,lane,20",
+    "branches": LINES + "line,north,south,0,0.1,900,900\ncable,south,lane,0,0.1,200,200",
+    "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,450,1\ngas,south,0,400,0\nengine,lane,0,40,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,30\ngas,0,60\nengine,0,5",
+}
+"""Only hydro picks up the engine's power. Gas sets the LMP of 60, so room costs 60 - 30."""
+MONEY = ["consumer_payments", "unit_profits", "extra_payments", "loss_refund", "congestion_rent", "operator_deficit"]
+
+
+def hours(columns, *rows):
+    return "\n".join([f"time,{columns}", *(f"2030-01-01T0{hour}:00Z,{row}" for hour, row in enumerate(rows))])
+
+
+def on_both(folder, tables, **keys):
+    """Return the result of a study, after checking that a verified run has the same money."""
+    study = ga.Study(written(folder / "case", tables), **KEYS | keys)
+    run = study.run(output=folder / "run", in_process=True)
+    assert run.verified, [*map(str, run.verification.failures)]
+    result = study.simulate()
+    on_chains = [run.totals[f"{name}_eur"] for name in MONEY]
+    assert on_chains == pytest.approx([result.totals[name] for name in MONEY], abs=0.1)
+    return result
+
+
+FORECAST_ERRORS = LANE | {
+    "series": hours("demand:south,available:engine", "300,20", "600,40", "600,20"),
+    "actual": hours("demand:south,available:engine", "600,40", "600,20", "600,40"),
+}
+"""Room is free a day ahead in the first hour, and costs 30 in the others. The engine misses each forecast by 20 MW."""
+
+
+def test_the_sold_room_is_that_for_the_loss_of_the_plan(tmp_path):
+    """In the first hour, hydro has sold 300 MW, and room for 20. Later it has sold all its 450 MW, as power or room."""
+    result = on_both(tmp_path, FORECAST_ERRORS, day_ahead=True)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([410, 430, 410], abs=0.01)
+    assert result.profits["hydro"].tolist() == pytest.approx([30 * (450 - 300 - 20), 30 * 450, 30 * 450], abs=0.1)
