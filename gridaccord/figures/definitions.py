@@ -158,7 +158,10 @@ def redispatch_cost(tables: Tables) -> FloatArray:
 
 @figure("refund of losses", MONEY)
 def loss_refund(tables: Tables) -> FloatArray:
-    """Return what LMPs collected beyond the cost of losses. Electric demand gets it back, or pays if negative."""
+    """Return what LMPs collected beyond the cost of losses, less the cost of the room for losses in bidding feeders.
+
+    Electric demand gets it back, or pays if negative.
+    """
     return tables.by_region(tables.loss_refund)
 
 

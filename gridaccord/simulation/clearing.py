@@ -32,6 +32,7 @@ from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
+from topology.grid import is_stated_loss
 from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder
 from topology.regions import RegionCut
 from topology.shifters import chosen_shifts_deg
@@ -69,6 +70,11 @@ class Dispatch:
     def solved_network(self) -> DcNetwork:
         assert self.network is not None, "a simulation's dispatch has its network"
         return self.network
+
+    @property
+    def feeder_room(self) -> list[LimitResult]:
+        """The limits on the room for the stated losses of bidding feeders."""
+        return [limit for limit in self.room if any(is_stated_loss(branch) for branch, _ in limit.terms)]
 
     @property
     def missing_room_w(self) -> int:

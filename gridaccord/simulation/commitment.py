@@ -529,13 +529,21 @@ class DayAccounts:
         site_w = Counter[str]()
         highest_w: list[tuple[str, int]] = []
         stated_w: list[tuple[str, int]] = []
+        feeder_room = Counter[str]()
         for region, priced in day.priced.items():
             planned = day.stage.planned[region]
             own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, period)
             site_w.update(dict(own.site_w))
             highest_w += own.highest_w
             stated_w += own.stated_w
-        return replace(own, site_w=tuple(site_w.items()), highest_w=tuple(highest_w), stated_w=tuple(stated_w))
+            feeder_room.update(dict(own.feeder_room))
+        return replace(
+            own,
+            site_w=tuple(site_w.items()),
+            highest_w=tuple(highest_w),
+            stated_w=tuple(stated_w),
+            feeder_room=tuple(feeder_room.items()),
+        )
 
     def _sold_losses(self, day: PlannedDay, timed: MarketInterval) -> dict[str, SoldLosses]:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s

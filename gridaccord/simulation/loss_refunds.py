@@ -1,4 +1,4 @@
-"""Shares the surplus of losses in a study, as the regions' chains and the hub's pool do."""
+"""Shares the surplus of losses and the cost of the room for feeders in a study, as the chains and the hub's pool do."""
 
 from __future__ import annotations
 
@@ -28,13 +28,18 @@ class LossRefunds(SharedByCopies):
         self._setting = setting
         self._resources = resources
 
-    def per_h(self, cleared: Dispatch, sold: Mapping[str, SoldLosses]) -> tuple[FloatArray, FloatArray]:
-        """Return each resource's refund, and what each region receives for it. `sold` has one interval, by region."""
+    def per_h(
+        self, cleared: Dispatch, sold: Mapping[str, SoldLosses], feeder_room_per_h: FloatArray | None
+    ) -> tuple[FloatArray, FloatArray]:
+        """Return each resource's refund, and what each region receives for it. `sold` has one interval, by region.
+
+        `feeder_room_per_h` has the cost of each resource's room for the losses of feeders, if such room has a price.
+        """
         regions = self._resources.regions
         parties = self._parties
         region_of = parties.region
         power_w = parties.power_w(cleared)
-        demand_w, surplus_micro, parts = self._sums(cleared, sold)
+        demand_w, surplus_micro, parts = self._sums(cleared, sold, feeder_room_per_h)
         total_w = np.bincount(region_of, demand_w, len(regions))
         received_micro = np.zeros(len(regions))
         market = self._setting.market
@@ -49,7 +54,7 @@ class LossRefunds(SharedByCopies):
         return refund, received_micro / MICRO + from_parents
 
     def _sums(
-        self, cleared: Dispatch, sold: Mapping[str, SoldLosses]
+        self, cleared: Dispatch, sold: Mapping[str, SoldLosses], feeder_room_per_h: FloatArray | None
     ) -> tuple[FloatArray, FloatArray, dict[str, list[PoolPart]]]:
         """Return the demand of each party in W, and each region's surplus per hour and its part of the pool."""
         network = cleared.solved_network
@@ -64,14 +69,17 @@ class LossRefunds(SharedByCopies):
         worth_micro = np.bincount(region_of, demand_w * values_at_sites(network, lmp)[site], len(regions))
         lmps = dict(zip(network.bus_ids, map(round, lmp * (MICRO << PRICE_BITS)), strict=True)) if sold else {}
         surplus_micro = np.zeros(len(regions))
-        parts = {}
+        if feeder_room_per_h is not None:
+            surplus_micro -= np.bincount(self._resources.region, feeder_room_per_h * MICRO, len(regions)).round()
         for number, losses in enumerate(cleared.regional_losses):
             own_micro = amount_micro(losses.surplus_exact(), SECONDS_PER_HOUR, PRICE_BITS)
             if positions := sold.get(regions[number]):
                 prices = dict(zip(network.branch_ids, losses.line_price(network.branch_count).tolist(), strict=True))
                 own_micro += positions.added_surplus_micro(0, prices, lmps, SECONDS_PER_HOUR)
-            surplus_micro[number] = own_micro
-            parts[regions[number]] = [PoolPart.of_losses(own_micro, round(total_w[number]), round(worth_micro[number]))]
+            surplus_micro[number] += own_micro
+        parts = {}
+        for region, *sums in zip(regions, surplus_micro.tolist(), total_w.tolist(), worth_micro.tolist(), strict=True):
+            parts[region] = [PoolPart.of_losses(*map(round, sums), has_feeder_room=feeder_room_per_h is not None)]
         return demand_w, surplus_micro, parts
 
     @cached_property

@@ -132,7 +132,9 @@ class Tally:
         if setting.scenario.commitment or outcomes[0].sold:
             optional |= {"switching_cost": stack("switching_cost"), "side_payment": stack("side_payment")}
         if network.resistance is not None:
-            optional |= {"loss_refund": stack("loss_refund"), "line_loss_mw": np.array([*map(_loss_mw, dispatches)])}
+            optional["line_loss_mw"] = np.array([*map(_loss_mw, dispatches)])
+        if network.resistance is not None or setting.market.case.grid.stated_losses:
+            optional["loss_refund"] = stack("loss_refund")
         if outcomes[0].zonal:
             at_prices = stack("price_paid") * stack("redispatch_mw") * hours
             optional["redispatch_payment"] = stack("extra_payment") + at_prices

@@ -94,11 +94,12 @@ class Transfers:
     def _for_room_per_h(self, cleared: Dispatch, sold_w: FloatArray | None = None) -> FloatArray:
         """Return what each region receives because the rent of room moves from failing lines to the responders.
 
-        The flows in `sold_w` replace those of the dispatch.
+        The flows in `sold_w` replace those of the dispatch. All demand shares the room for feeders instead.
         """
         received = np.zeros(len(self._resources.regions))
         network = cleared.solved_network
-        for limit in cleared.room:
+        shared = cleared.feeder_room
+        for limit in (limit for limit in cleared.room if limit not in shared):
             lines = [network.branch_ids.index(branch) for branch, _ in limit.terms]
             parts_w = (cleared.flow_w if sold_w is None else sold_w)[lines] * [factor for _, factor in limit.terms]
             rents = parts_w[None] * limit.shadow_price_per_mwh / W_PER_MW

@@ -151,6 +151,7 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
     """Add the transfers for room. Each region pays a responder's region for its own part in that responder's rows.
 
     Links are in no part. So the region of a failing link also pays for what the parts leave of a limit that binds.
+    All demand shares the cost of the room for a feeder's loss, so that needs no transfer.
     """
     cleared = terms.intervals[number]
     network = terms.networks[cleared.network]
@@ -165,6 +166,8 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
 
     received = Counter[str]()
     for terminal, row in terms.room_rows(number):
+        if network.rows[row].is_feeder_room:
+            continue
         price = cleared.row_prices[row]
         gates = known.gates_of(number, network.rows[row].name)
         lines = {gate.branch: region_of(gate) for gate, weight in gates if weight}

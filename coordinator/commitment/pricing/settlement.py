@@ -7,7 +7,7 @@ price, and buys it back at the real-time price. In sum, only its deviation is se
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -117,8 +117,8 @@ def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence
     return net_micro
 
 
-def _room_rents(priced: Priced, number: int) -> tuple[Counter[str], Counter[str]]:
-    """Return the day-ahead rent of each terminal's room, and the part of it that lies above the unit's position.
+def _room_rents(priced: Priced, number: int, rows: Iterable[tuple[str, int]]) -> tuple[Counter[str], Counter[str]]:
+    """Return the day-ahead rent of each terminal in some `room_rows`, and the part of it above the unit's position.
 
     Both are power times price. The rest of the rent makes up for the lower price at the terminal.
     """
@@ -126,13 +126,25 @@ def _room_rents(priced: Priced, number: int) -> tuple[Counter[str], Counter[str]
     position_at = {position.site: position for position in priced.positions}
     rents = Counter[str]()
     unsold = Counter[str]()
-    for terminal, row in priced.terms.room_rows(number):
+    for terminal, row in rows:
         if cleared.row_prices[row] and (position := position_at.get(terminal)):
             weight = priced.book.factors[cleared.network][row][priced.book.sites.index(terminal)]
             limit_w = priced.terms.networks[cleared.network].rows[row].max_w
             rents[terminal] -= cleared.row_prices[row] * limit_w
             unsold[terminal] -= cleared.row_prices[row] * (limit_w - weight * position.power_w[number] // FACTOR_ONE)
     return rents, unsold
+
+
+def feeder_room_costs(priced: Priced, number: int) -> dict[str, int]:
+    """Return the day-ahead cost of the room for the losses of feeders, as power times price, by terminal.
+
+    Each responder whose room for such a loss has a price is listed. Those of other regions cost this region nothing.
+    """
+    cleared = priced.terms.intervals[number]
+    bounds = priced.terms.networks[cleared.network].rows
+    rows = [(one.line, row) for row, one in enumerate(bounds) if cleared.row_prices[row] and one.is_feeder_room]
+    _, unsold = _room_rents(priced, number, rows)
+    return {terminal: unsold[terminal] for terminal, _ in rows}
 
 
 def payments(
@@ -162,7 +174,7 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
-    room_rents, unsold_rents = _room_rents(priced, number)
+    room_rents, unsold_rents = _room_rents(priced, number, terms.room_rows(number))
     found = {}
     for position, charge in zip(priced.positions, reserve_shares_micro or [0] * len(priced.positions), strict=True):
         if name := position.name:

@@ -14,8 +14,9 @@ from dataclasses import dataclass
 
 from coordinator.commitment.model import Assets, Plan
 from coordinator.commitment.pricing.result import Bid, Priced
+from coordinator.commitment.pricing.settlement import feeder_room_costs
 from coordinator.commitment.pricing.sharing import Sharing
-from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.ledger.formats.codec import Int64, Int128, Record
 from topology.grid import terminal_site
 from topology.pickup import PowerRange
 
@@ -36,6 +37,7 @@ class SoldPower(Record):
     """The injection at each site after losses, the flow on each link, and the highest power at each terminal.
 
     `angles` are those of the `Border`. `stated_w` has the losses in bidding feeders, as the plan has secured them.
+    `feeder_room` has the `feeder_room_costs` of these.
     """
 
     site_w: _ByName
@@ -43,6 +45,7 @@ class SoldPower(Record):
     highest_w: _ByName
     angles: _ByName = ()
     stated_w: _ByName = ()
+    feeder_room: tuple[tuple[str, Int128], ...] = ()
 
     @staticmethod
     def of(assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, number: int) -> SoldPower:
@@ -60,7 +63,8 @@ class SoldPower(Record):
         link_w = tuple(zip(links, cleared.link_w, strict=True))
         angles = terms.borders[number].angles if terms.borders else ()
         stated_w = tuple((name, lost_w[number]) for name, lost_w in sharing.stated_losses_w) if sharing else ()
-        return SoldPower(tuple(site_w.items()), link_w, highest_w, angles, stated_w)
+        feeder_room = tuple(feeder_room_costs(priced, number).items())
+        return SoldPower(tuple(site_w.items()), link_w, highest_w, angles, stated_w, feeder_room)
 
     def injections_w(self, link_ends: Iterable[tuple[str, str, int]]) -> Counter[str]:
         """Return the injection at each site. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""

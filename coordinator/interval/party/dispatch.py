@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -107,6 +107,27 @@ def room_rents_exact(
         sold_w = sold.with_room_w(room.terminal, room.sold_pickup_w) if sold else 0
         rents[room.terminal] += room.price * (highest_w.get(room.terminal, 0) - sold_w)
     return rents
+
+
+def feeder_room_exact(
+    prices: Sequence[RoomPrice],
+    responders: Sequence[Responder],
+    sold: SoldPower | None,
+    rows: Sequence[Scheduled],
+    offering: Container[str],
+) -> int:
+    """Return what a region pays for the room for the losses of feeders, beyond what the prices at terminals collect.
+
+    cost = day-ahead cost + real-time payment - shadow price * (power - position)
+
+    A responder that is neither `offering` power nor scheduled forfeits its day-ahead payment.
+    """
+    power_w = {terminal_site(row.resource): row.power_w for row in rows if row.power_w or row.resource in offering}
+    position_w = dict(sold.site_w) if sold else {}
+    own = [room for room in prices if room.is_for_feeders]
+    collected = sum(room.price * (power_w.get(room.terminal, 0) - position_w.get(room.terminal, 0)) for room in own)
+    day_ahead = sum(cost for terminal, cost in sold.feeder_room if terminal in power_w) if sold else 0
+    return (day_ahead << PRICE_BITS) + room_rents_exact(own, responders, sold).total() - collected
 
 
 def with_room(rows: Sequence[Scheduled], rents_exact: Mapping[str, int], duration_s: int) -> tuple[Scheduled, ...]:

@@ -188,6 +188,7 @@ def _schedule(message: bytes) -> Split:
     choices = schedule.transfer, schedule.for_positions, len(schedule.rows), [replace(row, price=0) for row in rows]
     exact: list[object] = [choices, schedule.suspension, schedule.borders, schedule.voltages and schedule.voltages.taps]
     numbers = [(UNITS, [row.price for row in rows])]
+    exact.append(schedule.feeder_room)
     if division := schedule.division:
         exact.append((division.export_w, division.price))
         numbers.append((GAP_UNITS // (MICRO << PRICE_BITS), [division.gap_micro_per_h]))

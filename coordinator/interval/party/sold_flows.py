@@ -18,6 +18,7 @@ from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import ANGLE_BITS, from_fixed
 from coordinator.market.sites import injection_at_buses
+from topology.grid import is_stated_loss
 from topology.regions import Interconnection, RegionGrid
 
 
@@ -77,9 +78,15 @@ def room_prices(as_sold: PublicOutcome, region: int) -> Iterator[RoomPrice]:
     limits = as_sold.outages[as_sold.outages.is_priced_room].without_weights()
     flow_w = as_sold.gate_flow_w
     pickup_w = limits.combined(flow_w) - flow_w[limits.line] + limits.kept_w
-    for line, price, sold_w in zip(limits.line.tolist(), limits.shadow_price.tolist(), pickup_w.tolist(), strict=True):
-        if as_sold.flowgates[line].owner == region:
-            yield RoomPrice(as_sold.flowgates[line].branch, -price, sold_w)
+    for row, line in enumerate(limits.line.tolist()):
+        if (gate := as_sold.flowgates[line]).owner == region:
+            is_for_feeders = is_stated_loss(as_sold.flowgates[limits.outage.item(row)].branch)
+            yield RoomPrice(gate.branch, -limits.shadow_price.item(row), pickup_w.item(row), is_for_feeders)
+
+
+def has_feeder_room(outcome: PublicOutcome) -> bool:
+    """Return whether the room for the stated loss of a bidding feeder has a price, in any region."""
+    return any(is_stated_loss(outcome.flowgates[gate].branch) for gate in outcome.outages.failing_for_room)
 
 
 def at_real_time_prices(

@@ -58,13 +58,14 @@ class PoolPart(Record):
     whole_demand: Int128 = 0
 
     @staticmethod
-    def of_losses(surplus_micro: int, demand_wh: int, worth_micro: int) -> PoolPart:
+    def of_losses(surplus_micro: int, demand_wh: int, worth_micro: int, *, has_feeder_room: bool = False) -> PoolPart:
         """Return the part of a region whose demand has this worth at its LMPs."""
-        # Only negative prices make a deficit, so a region that has no sign of them bears none.
+        # Only negative prices and the room for feeders make a deficit. A region without a sign of either bears none.
         expects_deficit = min(surplus_micro, worth_micro) < 0
         limit_micro = abs(worth_micro) + abs(surplus_micro)
         refund_limit_micro = limit_micro + demand_wh * _ALWAYS_TAKEN_MICRO_PER_WH
-        return PoolPart(ELECTRICITY, surplus_micro, demand_wh, limit_micro * expects_deficit, refund_limit_micro)
+        cost_limit_micro = refund_limit_micro if has_feeder_room else limit_micro * expects_deficit
+        return PoolPart(ELECTRICITY, surplus_micro, demand_wh, cost_limit_micro, refund_limit_micro)
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,11 +87,15 @@ class SoldPositions(Record):
 
 @dataclass(frozen=True, slots=True)
 class RoomPrice(Record):
-    """The shadow price of a responder's room after one outage, and what it would pick up at the day-ahead flows."""
+    """The shadow price of a responder's room after one outage, and what it would pick up at the day-ahead flows.
+
+    The room `is_for_feeders` if that outage is the stated loss of a bidding feeder.
+    """
 
     terminal: str
     price: Int64
     sold_pickup_w: Int64
+    is_for_feeders: bool
 
 
 class Border(NamedTuple):

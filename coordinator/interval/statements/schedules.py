@@ -188,6 +188,17 @@ class ScheduledDivision(Record):
     gap_micro_per_h: Height
 
 
+@dataclass(frozen=True, slots=True)
+class FeederRoom(Record):
+    """What the room for the stated losses of bidding feeders costs a region in both stages. No price collects it.
+
+    If such room has a price, each coupled region states this, even without a cost of its own. Their demand shares it.
+    """
+
+    MAGIC: ClassVar[bytes] = b"\xffF"
+    cost_micro: Int64
+
+
 def _read_appendix(reader: Reader) -> tuple[Scheduled, ...]:
     """No number of rows begins like the `MAGIC` of the later parts."""
     return () if reader.peek(1) in (b"", b"\xff") else _Appendix.read(reader).rows
@@ -225,12 +236,19 @@ class Schedule(Record):
     voltages: Annotated[ScheduledVoltages | None, _if_marked(ScheduledVoltages)] = None
     suspension: Annotated[Suspension | None, _if_marked(Suspension)] = None
     division: Annotated[ScheduledDivision | None, _if_marked(ScheduledDivision)] = None
+    feeder_room: Annotated[FeederRoom | None, _if_marked(FeederRoom)] = None
     borders: Annotated[Borders | None, _if_marked(Borders)] = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""
         check_ascending([row.resource for row in self.rows], "resources")
         check_ascending([row.resource for row in self.unoffered], "resources")
+
+    @property
+    def surplus_micro(self) -> int:
+        """What demand gets back, or pays if negative: the surplus from losses, less the cost of `feeder_room`."""
+        of_losses_micro = self.losses.surplus + self.losses.of_positions if self.losses else 0
+        return of_losses_micro - (self.feeder_room.cost_micro if self.feeder_room else 0)
 
     @property
     def bought_losses_w(self) -> int:

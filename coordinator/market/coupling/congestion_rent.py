@@ -33,6 +33,7 @@ because each region bears the losses of its own end. The same holds for the rows
 
 A responder's region pays it the rent of its room. Of that rent, -mu * factor * flow accrues on each failing line, such
 as the terminal of a unit in another region. The owners of these lines pass it on to the responder's region.
+No price collects that rent for the stated loss of a bidding feeder, so all demand shares it instead.
 
 Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
@@ -57,6 +58,7 @@ from coordinator.market.fixed_point import (
 )
 from coordinator.market.offers import MICRO
 from topology.arrays import IntArray
+from topology.grid import is_stated_loss
 
 SECONDS_PER_HOUR = 3600
 
@@ -190,6 +192,8 @@ def _room_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
         price = -limits.shadow_price.item(row) * limits.weight.item(row)
         for line, factor in zip(limits.failing(row), limits.factors_of(row), strict=True):
             gate = outcome.flowgates[line]
+            if is_stated_loss(gate.branch):
+                continue
             owners = [gate.owner] * 2
             if gate.owner == TIE:
                 ends = [interconnection.tie_from[gate.line], interconnection.tie_to[gate.line]]

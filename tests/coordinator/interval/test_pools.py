@@ -140,7 +140,9 @@ def test_the_report_names_a_hub_that_divides_by_other_weights(tmp_path, monkeypa
 @pytest.mark.slow
 def test_the_report_names_a_region_that_hides_its_surplus(tmp_path, monkeypatch):
     true_part = PoolPart.of_losses
-    monkeypatch.setattr(PoolPart, "of_losses", lambda surplus, *demand: true_part(surplus * any(demand), *demand))
+    monkeypatch.setattr(
+        PoolPart, "of_losses", lambda surplus, *demand, **keys: true_part(surplus * any(demand), *demand, **keys)
+    )
     valley = LossyValley(tmp_path)
     valley.trade(0)
     valley.bill(0, hydro=402, square=-400)

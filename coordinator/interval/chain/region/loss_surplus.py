@@ -6,10 +6,12 @@ demand. Later versions of the bill change the shares (`charges`), and the region
 
 The sum covers the day-ahead market and real time, can have either sign, and is pooled with all connected regions.
 An excluded region shares in it too, because it pays the price at its border.
+The cost of the room for the stated losses of bidding feeders is taken from that sum, even if the market has no losses.
 
 Key                    entry
 sold_losses            SoldInterval of the last gate whose positions have paid for losses
 loss_pool/<interval>   the Contribution without its sums; kept until the first bill
+feeder_room/<interval> present if such room has a price, so that the region expects a deficit; kept like the schedule
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from topology.units import W_PER_MW
 
 LOSS_POOL_KEY = b"loss_pool/"
+FEEDER_ROOM_KEY = b"feeder_room/"
 SOLD_LOSSES_KEY = b"sold_losses"
 
 
@@ -76,7 +79,9 @@ def pool_loss_surplus(books: RegionIntervals, interval: Interval, positions: Map
         return
     demand_wh = demands_wh(books, interval, positions)
     worth = sum(energy_wh * positions[name].price for name, energy_wh in demand_wh.items())
-    part = PoolPart.of_losses(surplus_micro, sum(demand_wh.values()), worth // (W_PER_MW << PRICE_BITS))
+    worth_micro = worth // (W_PER_MW << PRICE_BITS)
+    has_feeder_room = books.records.get(FEEDER_ROOM_KEY + interval.encode()) is not None
+    part = PoolPart.of_losses(surplus_micro, sum(demand_wh.values()), worth_micro, has_feeder_room=has_feeder_room)
     contribute(books, interval, replace(pool, parts=(part,)))
 
 

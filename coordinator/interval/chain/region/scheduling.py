@@ -32,7 +32,12 @@ from coordinator.interval.chain.region.feeder_uplift import CLAIM_KEY, STATED_UP
 from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.gross_demand import state_demand
 from coordinator.interval.chain.region.letters import instruct_feeders, state_gap
-from coordinator.interval.chain.region.loss_surplus import LOSS_POOL_KEY, keep_loss_surplus, pool_loss_surplus
+from coordinator.interval.chain.region.loss_surplus import (
+    FEEDER_ROOM_KEY,
+    LOSS_POOL_KEY,
+    keep_loss_surplus,
+    pool_loss_surplus,
+)
 from coordinator.interval.chain.region.parent_bills import SOLD_KEY, expect_transfer
 from coordinator.interval.chain.region.pools import POOLED_DAY_KEY
 from coordinator.interval.chain.region.sheet import forget_lines, open_line
@@ -76,7 +81,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
-    if any(row.room_micro for row in schedule.rows) and not Rule.PICKUP.applies(books.context.view):
+    has_room = schedule.feeder_room is not None or any(row.room_micro for row in schedule.rows)
+    if has_room and not Rule.PICKUP.applies(books.context.view):
         raise DecodeError("this protocol version pays for no room")
     state_gap(books, topic, schedule)
     note_silent(books, interval)
@@ -131,12 +137,16 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         _emit_root(books, DISPATCH_EVENT, interval, setpoints(interval, schedule.rows, books.context.view.tree.secret))
     if schedule.limits is not None:
         _set_limits(books, interval, schedule.limits)
+    if schedule.feeder_room:
+        books.records.put(FEEDER_ROOM_KEY + prefix, b"\x01")
     if (losses := schedule.losses) is not None:
         # An excluded region goes on buying the losses of its last coupled flows.
         is_kept = topic.attempt == ALONE and Rule.KEPT_EXCHANGE.applies(books.context.view)
         if schedule.division is None and not is_kept:
             _keep_last_losses(books, losses)
-        keep_loss_surplus(books, interval, losses.surplus + losses.of_positions, losses.shared_among)
+        keep_loss_surplus(books, interval, schedule.surplus_micro, losses.shared_among)
+    elif schedule.feeder_room:
+        keep_loss_surplus(books, interval, schedule.surplus_micro)
     elif schedule.borders is not None and books.last_losses is not None:
         keep_loss_surplus(books, interval, 0)  # The region has no dispatch, but its demand pays for marginal losses.
     if not (schedule.rows or schedule.unoffered):
@@ -199,7 +209,7 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
     late_s = reading_rules(books.context.view).late_limit_s
     prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, SUSPENDED_KEY
     of_shares = LOSS_POOL_KEY, POOLED_DAY_KEY, FEEDER_DEMAND_KEY, STATED_DEMAND_KEY, CLAIM_KEY, STATED_UPLIFT_KEY
-    for prefix in (*prefixes, EXCHANGED_KEY, SOLD_KEY, *of_shares, *(one.prefix for one in Reason)):
+    for prefix in (*prefixes, EXCHANGED_KEY, SOLD_KEY, FEEDER_ROOM_KEY, *of_shares, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

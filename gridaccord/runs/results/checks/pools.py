@@ -138,9 +138,10 @@ def _due_sums(region: RegionHistory) -> Iterator[tuple[Pool, Interval, _Sums]]:
     for interval in (bill.interval for bill in region.bills if bill.version == 1):
         schedule = region.schedules[interval].schedule
         losses = schedule.losses
-        if losses and (len(losses.shared_among) > 1 or (schedule.borders and schedule.borders.carriers)):
+        is_connected = (losses and len(losses.shared_among) > 1) or (schedule.borders and schedule.borders.carriers)
+        if (losses or schedule.feeder_room) and is_connected:
             demand_wh = _demand_wh(region, interval, ELECTRICITY, at_first_bill=schedule.borders is None)
-            yield Pool.LOSSES, interval, {ELECTRICITY: (losses.surplus + losses.of_positions, demand_wh, 0)}
+            yield Pool.LOSSES, interval, {ELECTRICITY: (schedule.surplus_micro, demand_wh, 0)}
     for span, day in region.day_ahead.days.items():
         planned = day.planned
         if day.lines is None or planned.sharing is None:

@@ -12,7 +12,7 @@ from coordinator.interval.chain.region.charges import Reason, charged_intervals,
 from coordinator.interval.chain.region.demand import stated_demand_wh
 from coordinator.interval.chain.region.sites import region_carriers
 from coordinator.interval.statements.pools import Pool
-from coordinator.interval.statements.schedules import ScheduledLosses
+from coordinator.interval.statements.schedules import Schedule, ScheduledLosses
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.treasury.surplus import PaidOut
@@ -64,9 +64,10 @@ class RegionMoneyChecks:
             room_micro = sum(row.room_micro for row in region.schedules[bill.interval].schedule.rows)
             if miss := room_micro - region.room_paid_micro.get(bill.interval, 0):
                 self.paid.add_deviation(abs(miss), bill.interval, region.name, "room of responders")
-            if (losses := region.schedules[bill.interval].schedule.losses) is not None:
+            schedule = region.schedules[bill.interval].schedule
+            if schedule.losses or schedule.feeder_room:
                 billed_wh = {row.resource: row.energy_wh for row in bill.rows}
-                due = _loss_surplus_micro(region, bill.interval, losses)
+                due = _loss_surplus_micro(region, bill.interval, schedule)
                 due *= any(region.demand_wh(bill.interval, billed_wh, ELECTRICITY, at_first_bill=True).values())
                 due += region.passed_on_micro(Pool.LOSSES, bill.interval).total()
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
@@ -154,11 +155,11 @@ def _own_uplift_micro(feeder: RegionHistory) -> dict[Interval, int]:
     return sums_micro
 
 
-def _loss_surplus_micro(region: RegionHistory, interval: Interval, losses: ScheduledLosses) -> int:
-    """Return the surplus of loss prices that goes back to a region's demand."""
-    if not region.shares_by_demand(interval):
-        return _loss_surplus_before_v6_micro(losses)
-    return losses.surplus + losses.of_positions
+def _loss_surplus_micro(region: RegionHistory, interval: Interval, schedule: Schedule) -> int:
+    """Return the surplus of loss prices that goes back to a region's demand, less the cost of the room for feeders."""
+    if schedule.losses and not region.shares_by_demand(interval):
+        return _loss_surplus_before_v6_micro(schedule.losses)
+    return schedule.surplus_micro
 
 
 def _loss_surplus_before_v6_micro(losses: ScheduledLosses) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from coordinator.commitment.pricing.settlement import feeder_room_costs
 from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.topics import Interval
@@ -30,17 +31,28 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
     for number, region in enumerate(record.regions):
         due_micro = defaultdict[str, float](float)
         allowed_micro = 4.0
+        schedule = region.schedules[interval].schedule
+        for_feeders_micro = 0.0 if region.schedules[interval].is_alone else _sold_feeder_room_micro(region, interval)
         if outcome is not None and outcome.outages.is_priced_room.any():
             sold, flow_w = _as_sold(region, interval, outcome)
-            for terminal, price, pickup_w in _priced_room(outcome, number, flow_w):
+            power_w = {terminal_site(row.resource): row.power_w for row in schedule.rows}
+            for terminal, price, pickup_w, is_for_feeders in _priced_room(outcome, number, flow_w):
                 sold_w = 0.0
+                position_w = 0
                 if sold is not None:
                     position_w = dict(sold.site_w).get(terminal, 0)
                     sold_w = min(position_w + pickup_w, dict(sold.highest_w).get(terminal, 0))
                     allowed_micro += _ROUNDING_W * price * mwh_per_w
                 due_micro[terminal] += price * (highest_w.get(terminal, 0) - sold_w) * mwh_per_w
+                if is_for_feeders:
+                    held_w = highest_w.get(terminal, 0) - power_w.get(terminal, 0)
+                    for_feeders_micro += price * (held_w - (sold_w - position_w)) * mwh_per_w
             yield from _false_flows(outcome, number, sold) if sold else ()
-        for row in region.schedules[interval].schedule.rows:
+        stated_micro = schedule.feeder_room.cost_micro if schedule.feeder_room else 0
+        if abs(stated_micro - for_feeders_micro) > allowed_micro + abs(for_feeders_micro) * 1e-9:
+            problem = f"its demand shares {stated_micro} micro-units for the room for feeders"
+            yield region.name, f"{problem}, but that costs {for_feeders_micro:.0f}"
+        for row in schedule.rows:
             due = due_micro.get(terminal_site(row.resource), 0.0) if due_micro else 0.0
             if abs(row.room_micro - due) > allowed_micro + abs(due) * 1e-9:
                 yield (
@@ -60,6 +72,20 @@ def _settled_plan(region: RegionHistory, interval: Interval) -> DayPlan | None:
     return None
 
 
+def _sold_feeder_room_micro(region: RegionHistory, interval: Interval) -> float:
+    """Return the day-ahead rent of the room for feeders above the positions, unless the responders forfeit it."""
+    cost = 0
+    for span, day in region.day_ahead.days.items():
+        if (priced := day.planned.priced) and span.start_s <= interval.start_s < span.end_s:
+            costs = feeder_room_costs(priced, (interval.start_s - span.start_s) // priced.duration_s)
+            if costs and _settled_plan(region, interval) is day.planned:
+                offers = region.offers[interval]
+                rows = region.schedules[interval].schedule.rows
+                running = (row.resource for row in rows if row.power_w or offers[row.resource].highest_w)
+                cost += sum(costs.get(terminal_site(name), 0) for name in running)
+    return cost * interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
+
+
 def _as_sold(region: RegionHistory, interval: Interval, outcome: PublicOutcome) -> tuple[SoldPower | None, list[int]]:
     """Return the region's positions unless they have lapsed, and the day-ahead flow on each failing flowgate."""
     stated_w = dict(outcome.sold_flow_w)
@@ -73,15 +99,19 @@ def _as_sold(region: RegionHistory, interval: Interval, outcome: PublicOutcome) 
     return SoldPower.of(planned.assets, planned.plan, priced, planned.sharing, number), flow_w
 
 
-def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[tuple[str, float, float]]:
-    """Yield the terminal, the price in micro-units per MWh, and the pick-up at these flows, of a region's limits."""
+def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[tuple[str, float, float, bool]]:
+    """Yield the terminal, the price in micro-units per MWh, and the pick-up at these flows, of a region's limits.
+
+    The last entry says whether the outage is the stated loss of a feeder.
+    """
     limits = outcome.outages[outcome.outages.is_priced_room]
     for row, line in enumerate(limits.line.tolist()):
         if outcome.flowgates[line].owner == region:
             terms = zip(limits.failing(row), limits.factors_of(row), strict=True)
             pickup_w = sum(factor * flow_w[failing] for failing, factor in terms) / 2**FACTOR_BITS
             price = -limits.shadow_price.item(row) * limits.weight.item(row) / 2 ** (PRICE_BITS + FACTOR_BITS)
-            yield outcome.flowgates[line].branch, price, pickup_w + limits.kept_w.item(row)
+            is_for_feeders = is_stated_loss(outcome.flowgates[limits.outage.item(row)].branch)
+            yield outcome.flowgates[line].branch, price, pickup_w + limits.kept_w.item(row), is_for_feeders
 
 
 def _false_flows(outcome: PublicOutcome, region: int, sold: SoldPower) -> Iterator[tuple[str, str]]:

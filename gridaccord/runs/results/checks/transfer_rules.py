@@ -21,6 +21,7 @@ from coordinator.interval.statements.sheets import End
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import TIE, PublicNetwork
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
+from topology.grid import is_stated_loss
 from topology.regions import link_name, tie_name
 
 _ANGLES_PER_RAD = _FACTORS_PER_ONE = 2**40
@@ -91,7 +92,7 @@ def room_transfers_micro(
 ) -> dict[str, int]:
     """Return what each region receives for room: shadow price * the power that responders would pick up for others.
 
-    The flows in `sold_w` replace those of the outcome.
+    The flows in `sold_w` replace those of the outcome. The room for the stated loss of a feeder has no transfer.
     """
     grid = public.interconnection
     ends_of = {tie.name: [tie.near, tie.far] for tie in ties_in_service(public, outcome, ties_out)}
@@ -102,7 +103,7 @@ def room_transfers_micro(
         lines = (limits.outage.item(row), *limits.more[row].tolist())
         factors = (limits.factor.item(row), *limits.more_factor[row].tolist())
         for line, factor in zip(lines, factors, strict=True) if price and weight != _FACTORS_PER_ONE else ():
-            if line >= 0:
+            if line >= 0 and not is_stated_loss(outcome.flowgates[line].branch):
                 gate = outcome.flowgates[line]
                 rent = (
                     price * Fraction(factor, _FACTORS_PER_ONE) * sold_w.get(gate.branch, outcome.gate_flow_w.item(line))

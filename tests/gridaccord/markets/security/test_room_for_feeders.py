@@ -4,6 +4,7 @@ import pytest
 
 import gridaccord as ga
 from tests.gridaccord.markets.support.secured_cases import LINES, written
+from tests.gridaccord.markets.support.unit_outages import STAGES
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 KEYS = {
@@ -49,3 +50,46 @@ def test_the_sold_room_is_that_for_the_loss_of_the_plan(tmp_path):
     result = on_both(tmp_path, FORECAST_ERRORS, day_ahead=True)
     assert result.dispatch["hydro"].tolist() == pytest.approx([410, 430, 410], abs=0.01)
     assert result.profits["hydro"].tolist() == pytest.approx([30 * (450 - 300 - 20), 30 * 450, 30 * 450], abs=0.1)
+    # Consumers pay 30 for the 20 MW of room that real time adds, and gain 30 for each MW that it gives back.
+    assert_shared(result, 30 * 20 + (30 * 40 - 30 * 20) + (30 * 20 + 30 * 20))
+
+
+def assert_shared(result, cost):
+    assert result.totals["loss_refund"] == pytest.approx(-cost, abs=0.1)
+    assert result.totals["congestion_rent"] == pytest.approx(0, abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
+
+
+THREE_LOADS = LANE | {"buses": LANE["buses"].replace("hills,0", "hills,180")}
+
+
+@pytest.mark.heavy(keep=["{}"])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_all_demand_shares_the_room_for_a_feeder(tmp_path, stages):
+    """The room for 40 MW costs 1,200, which is 1.50 for each of 800 MWh. The engine keeps the LMP."""
+    result = on_both(tmp_path, THREE_LOADS, **stages)
+    assert_shared(result, 1200)
+    paid = result.payments.iloc[0][["load-north", "load-south", "load-lane", "engine"]].tolist()
+    assert paid == pytest.approx([-61.5 * 180, -61.5 * 600, -61.5 * 20, 60 * 40], abs=0.1)
+
+
+@pytest.mark.parametrize("keys", [{}, {"day_ahead": True}], ids=str)
+def test_a_unit_that_stays_idle_pays_for_no_room(tmp_path, keys):
+    tables = LANE | {"cost_polynomials": LANE["cost_polynomials"].replace("engine,0,5", "engine,0,90")}
+    result = ga.Study(written(tmp_path / "case", tables), **KEYS, **keys).simulate()
+    assert_shared(result, 1200)
+    assert result.payments["engine"].tolist() == pytest.approx([0], abs=0.1)
+
+
+@pytest.mark.parametrize("keys", [{}, {"day_ahead": True}], ids=str)
+def test_demand_pays_for_no_room_that_is_missing(tmp_path, keys):
+    """Hydro holds back all its 30 MW, at the penalty of 2,500. Another 10 MW are missing."""
+    tables = LANE | {"units": LANE["units"].replace("0,450", "0,30").replace("0,400", "0,900")}
+    assert_shared(ga.Study(written(tmp_path / "case", tables), **KEYS, **keys).simulate(), 2500 * 30)
+
+
+def test_the_surplus_from_losses_pays_for_the_room_too(tmp_path):
+    tables = THREE_LOADS | {"branches": LANE["branches"].replace(",0,0.1", ",0.002,0.1")}
+    result = on_both(tmp_path, tables, losses=True)
+    assert result.totals["loss_refund"] < -500
+    assert result.totals["operator_surplus"] == pytest.approx(0, abs=0.1)

@@ -220,6 +220,8 @@ def is_room_transfer_due(priced: Priced, number: int) -> bool:
     due = 0
     of_links = 0
     for terminal, place, price, limit_w in _room_rows(priced, number):
+        if terms.networks[terms.intervals[number].network].rows[place].is_feeder_room:
+            continue  # All demand shares its cost.
         total_w = sum(part[number].row_w[place] for part in terms.parts)
         due += price * (total_w * (terminal in priced.book.sites) - own.row_w[place])
         of_links += price * max(0, limit_w - total_w)
