@@ -49,6 +49,7 @@ class SizeRule(Strict):
     """Joins candidates. Give one of `sizes`, `cost_of` and `one_of`. Each id may be a pattern, such as `wind-*`."""
 
     name: str
+    """What messages call the rule."""
     sizes: Annotated[dict[str, Number], Field(min_length=1)] | None = None
     """Limits the sum of these sizes, each times its factor. `{battery: 1, sun: -0.2}` with `at_least: 0` is a ratio."""
     cost_of: Names | None = None

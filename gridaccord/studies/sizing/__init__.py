@@ -16,7 +16,7 @@ search     the rounds of the level method
 alternatives  the least and the most of some sizes in nearly optimal plans
 workers    keeps the years in this process or in Ray actors
 journal    keeps the rounds in a folder, so that a search can resume
-result     the chosen sizes, with their costs and incomes
 pathway    the tables of the sizes and costs in each period
+result     the chosen sizes, with their costs and incomes
 choosing   runs a whole search
 """
