@@ -217,7 +217,9 @@ def timed(work: Work, tree: Path, folder: Path) -> dict[str, float]:
         arguments = [min(place.glob(str(word))) if "*" in str(word) else word for word in words]
         if work.feature == "invoices":
             # Invoices stay in their folder, so each tree needs a copy.
-            arguments = [shutil.copytree(word, place / "street") if word == work.inputs else word for word in words]
+            arguments = [
+                shutil.copytree(str(word), place / "street") if word == work.inputs else word for word in words
+            ]
         command = [sys.executable, "-P", _WORKER, "times.json", *arguments]
         done = subprocess.run([*map(str, command)], cwd=place, env=variables, capture_output=True, check=False)
         if done.returncode:

@@ -165,7 +165,8 @@ class RegionParty:
                 agent.expect_losses(last_losses)
                 self._responders = responders_of(known.grid.network.terminals, offers, planned_shares)
                 agent.use_responders(self._responders, losses_of_feeders((*offers, *unoffered), resources, lost_w))
-                agent.use_sale(sold and sold_flows_of(sold.power, known.grid, known.public.interconnection))
+                public = known.public.interconnection
+                agent.use_sale(sold_flows_of(sold.power, known.grid, public) if sold else None)
             window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:

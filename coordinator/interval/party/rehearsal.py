@@ -228,9 +228,9 @@ class Rehearsal:
             answer = party.propose(topic) or b""
             self._send(Pass(self._hub_id, self._hub_id, topic, answer), solver, checkers, solver)
             return answer
-        while (answer := self._sent(self._hub_id, self._hub_id, topic).get(solver)) is None:
+        while (proposed := self._sent(self._hub_id, self._hub_id, topic).get(solver)) is None:
             yield
-        return answer if party.agrees(topic, answer) else b""
+        return proposed if party.agrees(topic, proposed) else b""
 
     # Messages.
 

@@ -108,8 +108,8 @@ def _incomes(
     outcome = stage.outcome
     sizes = stage.variables.views[years[0]].at(outcome.best.variables)
     incomes = np.zeros(len(sizes))
-    for year, dual, cut in outcome.optimum.support:
-        incomes -= dual * cut.slopes if year in years else 0
+    for number, dual, cut in outcome.optimum.support:
+        incomes -= dual * cut.slopes if number in years else 0
     incomes[[variable for variable, _, _ in facts[years[0]].circuit_ends]] = 0
     for number in years:
         year = facts[number]

@@ -114,7 +114,8 @@ def grid_map(inputs: Inputs, projects: Sequence[Project]) -> GridMap:
     new = {(one.kind, part) for one in inputs.periods[0].candidates if not one.existing for part in one.parts}
     lines = [line for line in grid.branches if not new & {("line", line.id), ("line", line.circuit_of)}]
     links = [link for link in grid.links if ("link", link.id) not in new]
-    ends = ((one.from_bus, grid.link_ends.get(one.to_bus, one.to_bus)) for one in (*lines, *links) if one.in_service)
+    ends = [(line.from_bus, line.to_bus) for line in lines if line.in_service]
+    ends += ((link.from_bus, grid.link_ends.get(link.to_bus, link.to_bus)) for link in links if link.in_service)
     corridors = {(min(pair), max(pair)) for pair in ends if buses.keys() >= {*pair}}
     return GridMap(tuple(buses.values()), tuple(sorted(corridors)))
 

@@ -240,7 +240,9 @@ def _alternatives(inputs: Inputs, named: NamedSizes, alternatives: Sequence[Alte
         {name: round(named.size(name, period).at(one.variables), DIGITS) + 0.0 for name, period in last.items()}
         for one in alternatives
     ]
-    table = pd.DataFrame(alternatives).drop(columns="variables").assign(sizes=sizes).set_index(["of", "extreme"])
+    table = (
+        pd.DataFrame(alternatives).drop(columns="variables").assign(sizes=pd.Series(sizes)).set_index(["of", "extreme"])
+    )
     return table.assign(**table[["size", "bound"]].round(DIGITS) + 0.0)
 
 

@@ -204,7 +204,7 @@ class Search:
     def _first_years(self) -> dict[int, float]:
         """Return the likeliest years of each period, which share the weight of that period."""
         weights = self._weights
-        first = {}
+        first: dict[int, float] = {}
         for years in grouped((self._years.periods[year], year) for year in weights).values():
             likeliest = sorted(years, key=weights.__getitem__, reverse=True)[: ceil(len(years) / _YEARS_PER_FIRST)]
             factor = sum(map(weights.__getitem__, years)) / sum(map(weights.__getitem__, likeliest))

@@ -67,7 +67,7 @@ class Variables:
         return np.asarray(self.existing.clip(self.low, self.high))
 
     def _add_rows(self, rows: Sequence[Row]) -> None:
-        sided = []
+        sided: list[FloatArray] = []
         for total, lowest, highest, _, name in rows:
             weights = total.dense(len(self.cost))
             if weights.any():

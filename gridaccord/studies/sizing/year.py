@@ -190,7 +190,7 @@ class SizedYear:
 
     def block(self, most_branches: int) -> Block | None:
         """Return the year's outline, if it has circuits to choose."""
-        return self._outline and self._outline.block(most_branches)
+        return self._outline.block(most_branches) if self._outline else None
 
     def _build(self, variables: FloatArray) -> None:
         """Take the circuits of a trial. While any switch is a fraction, all are like links beside the existing grid."""
