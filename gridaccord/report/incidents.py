@@ -18,6 +18,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from coordinator.market.outages import ROOM
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
@@ -58,6 +59,7 @@ from gridaccord.simulation.incidents.heads import note_head_limits
 from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.nameplates import note_nameplates, note_nameplates_after_outages
+from gridaccord.simulation.security.simulated import note_missing_pickup
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
 from gridaccord_base.text import utc_text
 from topology.budgets import usage_of_dispatch, without_kept_budgets
@@ -82,11 +84,12 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     run = record.folder.path
     record = with_feeders(record)
     limits = _verified_limits(verification)
-    # Making the market takes time. Only causes, nameplates, heads of feeders and real-time limits of units need it.
+    # Making the market takes time. Only causes, nameplates, pick-up, heads of feeders and limits of units need it.
     is_priced = any(day.planned.priced for region in record.regions for day in region.day_ahead.days.values())
     has_feeders = any(signed.schedule.voltages for region in record.regions for signed in region.schedules.values())
     has_feeders |= bool(record.feeders and RunFolder(run).stores())
-    is_calm = not (is_priced or has_feeders or has_nameplates(run)) and not _notices(record, limits, None, {})
+    needs_market = is_priced or has_feeders or has_nameplates(run) or _has_pickup(record)
+    is_calm = not needs_market and not _notices(record, limits, None, {})
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
     notices += [notice for region in record.regions for notice in contract_notices(region)]
     judge_budgets(run)
@@ -99,6 +102,10 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
     return complete_manifest(run, write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows}))
+
+
+def _has_pickup(record: RunRecord) -> bool:
+    return bool(record.outcomes) and record.study.grid.network.has_pickup
 
 
 def _kept_days(record: RunRecord) -> Diagnostic:
@@ -177,7 +184,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
     for step in store_steps(stores, record.regions, [ended.interval for ended in record.hub.ended]):
         changed_mwh[step.number][step.store.name] = step.after / UNITS_PER_WH / W_PER_MW
     payments = RunPayments(record.upper if isinstance(record, WholeRecord) else record)
-    security = RunSecurity.of(record) if monitor.roster.nameplates_mva else None
+    security = RunSecurity.of(record) if monitor.roster.nameplates_mva or _has_pickup(record) else None
     known_lines = _lines_in_service(record)
     for number, ended in enumerate(record.hub.ended):
         interval = ended.interval
@@ -230,8 +237,9 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
                 note_feeder_losses(monitor, cleared, unbought, record.outcomes[interval].flow_w)
         note_nameplates(monitor, cleared, record.outcomes[interval].flow_w, stated)
         if security:
-            loadings = security.checked(ended).secured_loadings()
-            note_nameplates_after_outages(monitor.log, monitor.roster, cleared.interval, loadings)
+            checked = security.checked(ended)
+            note_missing_pickup(monitor.log, cleared.interval, checked)
+            note_nameplates_after_outages(monitor.log, monitor.roster, cleared.interval, checked.secured_loadings())
     return list(monitor.log.notices())
 
 
@@ -267,12 +275,16 @@ def _line_limits(record: RunRecord, interval: Interval) -> Iterator[LimitResult]
 
 
 def _verified_limits(verification: Verification) -> _Limits:
-    """Return the limits other than the ratings of lines, from the rows of the tables `limits` and `outages`."""
-    rows: list[Sequence[Any]] = list(verification.limits)
+    """Return the limits other than the ratings of lines, from the rows of the tables `limits` and `outages`.
+
+    The room of a responder is left out, as in a study. It has its own penalty, and the security check reports it.
+    """
+    rows: list[Sequence[Any]] = [row for row in verification.limits if row[1] != ROOM]
     outages: Sequence[Sequence[Any]] = verification.outages
     for start_ms, outage, branch, _, flow_mw, limit_mw, shadow_price, _ in outages:
-        name = f"{branch if branch.startswith(ROOM_OF) else f'branch {branch}'} after the outage of {outage}"
-        rows.append((start_ms, "outage", name, flow_mw, limit_mw, shadow_price, abs(flow_mw) - limit_mw))
+        if not branch.startswith(ROOM_OF):
+            name = f"branch {branch} after the outage of {outage}"
+            rows.append((start_ms, "outage", name, flow_mw, limit_mw, shadow_price, abs(flow_mw) - limit_mw))
     limits = defaultdict[int, list[LimitResult]](list)
     for start_ms, kind, name, flow_mw, limit_mw, shadow_price, beyond_mw in rows:
         label = name if kind in ("outage", "voltage", "current") else f"{kind} {name}"

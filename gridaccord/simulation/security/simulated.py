@@ -12,6 +12,13 @@ from gridaccord.simulation.security.verdict import SecurityLog
 from gridaccord.simulation.setting import Setting
 
 
+def note_missing_pickup(log: IncidentLog, timed: MarketInterval, checked: CheckedInterval) -> None:
+    """Note the power that nobody would replace after secured outages. Studies and runs share this."""
+    missing_mw = {row.outage: row.excess_mw for row in checked.violations if row.secured and not row.branch}
+    cause = "the responders lack room, so prices include its penalty, or the outage leaves no responder"
+    log.add(Kind.MISSING_PICKUP, timed, missing_mw, {cause: []})
+
+
 class SimulatedSecurity:
     """Checks the intervals of a market that has `security`."""
 
@@ -34,9 +41,6 @@ class SimulatedSecurity:
         dispatch = FinalDispatch(cleared.solved_network, self._site, outcome.book, *powers_w, cleared.limits)
         checked = self._check.checked(timed, dispatch)
         self.findings.add(checked.coverage, ((timed.shown_start, violation) for violation in checked.violations))
-        missing_mw = {row.outage: row.excess_mw for row in checked.violations if row.secured and not row.branch}
-        self._log.add(
-            Kind.MISSING_PICKUP, timed, missing_mw, {"the responders lack room, so prices include its penalty": []}
-        )
+        note_missing_pickup(self._log, timed, checked)
         note_nameplates_after_outages(self._log, self._roster, timed, checked.secured_loadings())
         return checked

@@ -6,6 +6,7 @@ import gridaccord as ga
 from tests.gridaccord.markets.support.secured_cases import HVDC, LINES, written
 from tests.gridaccord.markets.support.unit_outages import CITY, STAGES
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 SMALL = {"organizations": 1, "devices": {"meters": 8, "flexible_share": 0}}
@@ -287,3 +288,14 @@ def test_chains_without_shares_or_a_plan_are_refused(tmp_path):
     with pytest.raises(ga.GridAccordError, match=r"outage unit-coal .* `pickup_share`, or let `commitment` award"):
         ga.Study(case, security=["unit-coal"], **SMALL).run(output=tmp_path / "run", in_process=True)
     assert not (tmp_path / "run").exists()
+
+
+@pytest.mark.parametrize(("gas_mw", "missing_mw"), [(20, 80), (0, 100)])
+def test_a_run_names_missing_room_as_a_study_does(tmp_path, gas_mw, missing_mw):
+    """The full line leaves 100 MW to coal. Gas is the only responder, and without power it is none."""
+    case = CITY | hours(2, ("demand:south,available:gas", f"400,{gas_mw}"))
+    case["units"] = CITY["units"].replace("900,3", "900,0")
+    result = run(tmp_path, case, security=["unit-coal"])
+    studied = ga.Study(tmp_path / "case", security=["unit-coal"], **SMALL).simulate()
+    assert f"up to {missing_mw} MW would be missing" in raised("missing-pickup", result.diagnostics)
+    assert [*result.warnings] == [*studied.warnings]
