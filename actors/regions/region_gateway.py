@@ -24,6 +24,7 @@ from actors.regions.feeder_mail import Letters, latest_letters, missing_curves
 from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.day_ahead.books import DayPlan, Instruction
+from coordinator.day_ahead.shares import changed_shares
 from coordinator.economy.contracts import DUE_PREFIXES, blocks_to_pay, has_payments_due
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -36,6 +37,7 @@ from coordinator.interval.conduct.meter_names import INJECTED
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule
 from coordinator.interval.statements.sealed import SealedOffers
 from coordinator.interval.statements.signed import Statement
@@ -43,7 +45,15 @@ from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.sites import electric_shares
-from coordinator.node.network.day_ahead_calls import declare, instruct, read_day_ahead, register, set_plan, sign_result
+from coordinator.node.network.day_ahead_calls import (
+    declare,
+    instruct,
+    read_day_ahead,
+    register,
+    set_plan,
+    set_shares,
+    sign_result,
+)
 from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
@@ -253,9 +263,13 @@ class RegionGateway:
         await asyncio.gather(*(fleet.follow(day) for fleet in self._fleets))
 
     async def set_plan(
-        self, planned: DayPlan, instructions: tuple[Instruction, ...] = (), derates: tuple[Derate, ...] = ()
+        self,
+        planned: DayPlan,
+        instructions: tuple[Instruction, ...] = (),
+        derates: tuple[Derate, ...] = (),
+        shares: tuple[PlannedShares, ...] = (),
     ) -> None:
-        """Send the resources, plan, instructions and derates of a day. Raises DayAheadRefused, CallFailed."""
+        """Send the resources, plan, instructions, derates and shares of a day. Raises DayAheadRefused, CallFailed."""
         on_chain = await read_day_ahead(self._calls)
         if on_chain.plan(planned.day) != planned:
             await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
@@ -272,6 +286,7 @@ class RegionGateway:
             await instruct(self._calls, instructions, harmless="gate_closed")
         today = (derate for derate in derates if planned.day.start_s <= derate.start_s < planned.day.end_s)
         await declare(self._calls, [derate for derate in today if derate.resource in units], harmless="gate_closed")
+        await set_shares(self._calls, changed_shares(planned, shares), harmless="gate_closed")
         if planned.priced is not None and not self._is_feeder:
             hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
             try:

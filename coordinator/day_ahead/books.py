@@ -14,6 +14,7 @@ released/<day><name>    the first interval in which the resource no longer follo
 failed/<day><feeder>    Failures that a feeder has reported for a sold day; in the feeder itself, without a name
 rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
 orders/<day><number>    Instructions, in the order of their arrival
+shares/<day><start>     PlannedShares that the operator has set in place of those of a sold day
 derate/<day><start><unit>  the available power that an owner has declared; a unit has its place in the plan
 ranges/<day><start>     the lowest and highest power in the final offers of the holders of reserve
 standby/<day><interval> the units on standby, with the prices of their final offers
@@ -55,6 +56,7 @@ from coordinator.commitment.reserves import Holder
 from coordinator.commitment.splice import continuing, during, first_part
 from coordinator.commitment.storage import last_energies_wh, power_range_w
 from coordinator.interval.statements.pools import StatedReserve
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
 from coordinator.ledger.machine.versions import Rule
@@ -72,6 +74,7 @@ SHARES_EVENT = "planned_shares"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 INSTRUCT = "day_ahead_instructions"
 INSTRUCTIONS_KEY = b"orders/"
+NEW_SHARES_KEY = b"shares/"
 DERATES = "day_ahead_derates"
 DERATE_KEY = b"derate/"
 RANGES_KEY = b"ranges/"
@@ -301,9 +304,14 @@ class Instruction(Record):
 
 @dataclass(frozen=True, slots=True)
 class Instructions(Record):
-    """The transaction `day_ahead_instructions`: the operator starts, stops or holds units in real time."""
+    """The transaction `day_ahead_instructions`: the operator starts, stops or holds units in real time.
 
+    Each entry of `shares` replaces all shares that the plan has for its interval.
+    """
+
+    ADDED = 1
     instructions: tuple[Instruction, ...]
+    shares: tuple[PlannedShares, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -138,7 +138,7 @@ class DayAheadHistory:
                     self.settled.setdefault(settled.interval, []).extend(settled.lines)
 
     def _add_instructions(self, instructions: tuple[Instruction, ...]) -> None:
-        if planned := self._day_at(instructions[0].start_s):
+        if instructions and (planned := self._day_at(instructions[0].start_s)):
             planned.instructions += instructions
 
     def _day_at(self, start_s: int) -> PlannedDay | None:

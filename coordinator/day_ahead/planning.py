@@ -20,6 +20,7 @@ from coordinator.day_ahead.books import (
     INSTRUCT,
     INSTRUCTIONS_KEY,
     JOINT_KEY,
+    NEW_SHARES_KEY,
     OTHER_WITHDRAWN_KEY,
     PAID_KEY,
     PLAN,
@@ -46,7 +47,7 @@ from coordinator.day_ahead.books import (
 from coordinator.day_ahead.joint_plans import divided
 from coordinator.day_ahead.registering import check_connection, check_costs, check_day, check_registered, check_sold
 from coordinator.day_ahead.results import check_fields
-from coordinator.day_ahead.shares import check_shares
+from coordinator.day_ahead.shares import check_shares, keep_new_shares
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.enclosures import enclose
 from coordinator.interval.chain.region.feeder_books import (
@@ -247,7 +248,7 @@ def _check_priced(region: RegionIntervals, given: DayPlan, priced: Priced, heads
 
 
 def _forget(context: Context, day: Interval) -> None:
-    of_intervals = DERATE_KEY, RANGES_KEY, STANDBY_KEY, FEEDER_RESERVE_KEY
+    of_intervals = DERATE_KEY, RANGES_KEY, STANDBY_KEY, FEEDER_RESERVE_KEY, NEW_SHARES_KEY
     of_day = PLAN_KEY, JOINT_KEY, RELEASED_KEY, FAILED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY
     for prefix in (*of_day, *of_intervals):
         for key, _ in context.records.items(prefix + day.encode()):
@@ -282,14 +283,21 @@ def release(context: Context, day: Interval, name: str, from_s: int) -> None:
 def on_instructions(context: Context, content: bytes) -> None:
     """Note what the operator wants of units in real time. This decides only what their uplift covers.
 
-    A feeder gets the instructions for its units in a letter.
+    New shares in the pick-up also bind the market. A feeder gets the instructions for its units in a letter.
     """
     region = RegionIntervals(context)
-    instructions = Instructions.decode(content).instructions
+    given = Instructions.decode(content)
+    instructions = given.instructions
+    if given.shares and not Rule.PICKUP.applies(context.view):
+        raise DecodeError("instructions have no `shares` before protocol version 10")
     if any(one.for_market for one in instructions) and not Rule.GROSS_DEMAND.applies(context.view):
         raise DecodeError("an instruction is not `for_market` before protocol version 10")
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may instruct units")
+    if given.shares:
+        keep_new_shares(context, given.shares)
+        if not instructions:
+            return
     planned = instructed_plan(DayAhead(context.records), instructions)
     keep_instructions(context, planned, instructions)
     for feeder in planned.feeders:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from contextlib import suppress
+from itertools import batched
 
 from coordinator.commitment.model import Assets
 from coordinator.commitment.pricing.availability import Derate
@@ -14,6 +15,7 @@ from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
 from coordinator.day_ahead.books import DayAhead, DayPlan, Derates, FeederDay, Instruction, Instructions, Models
 from coordinator.day_ahead.results import RESULT, Result
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.ledger.formats.sizes import LARGE
@@ -92,6 +94,13 @@ async def instruct(region: NodeCalls, instructions: Sequence[Instruction], harml
     for first in range(0, len(instructions), _INSTRUCTIONS_AT_ONCE):
         content = Instructions(tuple(instructions[first : first + _INSTRUCTIONS_AT_ONCE])).encode()
         await _submit(region, books.INSTRUCT, content, harmless)
+
+
+async def set_shares(region: NodeCalls, shares: Sequence[PlannedShares], harmless: str = "") -> None:
+    """Replace the shares in the pick-up in some intervals of a sold day. Raises DayAheadRefused, CallFailed."""
+    most_units = max((len(planned.units) for planned in shares), default=0)
+    for batch in batched(shares, 1 + _INSTRUCTIONS_AT_ONCE // (1 + most_units), strict=False):
+        await _submit(region, books.INSTRUCT, Instructions((), batch).encode(), harmless)
 
 
 async def declare(region: NodeCalls, derates: Sequence[Derate], harmless: str = "") -> None:

@@ -21,6 +21,7 @@ from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.file_digests import Digests, digests_in
 from coordinator.node.setup.bound_files import checked_files
@@ -88,6 +89,8 @@ class Run:
     daily: DailyPlans | None = None
     derates: tuple[Derate, ...] = ()
     """The available power that the owners of all regions declare."""
+    shares: tuple[PlannedShares, ...] = ()
+    """The shares in the pick-up of all regions, for the intervals that follow a later plan than the sold one."""
     is_new: bool = False
     """True if the folders of the nodes have just been created."""
 
@@ -293,7 +296,7 @@ class Driver:
     async def _set_plans(self, interval: Interval) -> None:
         """Put the plans that begin with this interval on the regions' chains."""
         plans = [pair for day in self._plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
-        orders = self._run.instructions, self._run.derates
+        orders = self._run.instructions, self._run.derates, self._run.shares
         await self._on_each((name, partial(self._regions[name].set_plan, plan, *orders)) for name, plan in plans)
 
     def _silent(self, number: int) -> list[str]:

@@ -18,6 +18,7 @@ from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import Instruction
 from coordinator.interval.connections.ratings import unit_ratings_w
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.runs.runner.grid_changes import with_faults
@@ -47,6 +48,7 @@ class RealTime:
     units: list[list[tuple[Unit, tuple[bool, ...]]]]
     instructions: tuple[Instruction, ...] = ()
     derates: tuple[Derate, ...] = ()
+    shares: tuple[PlannedShares, ...] = ()
 
     def applied_to(self, market: ScenarioMarket) -> ScenarioMarket:
         """Return the market whose devices follow these courses."""
@@ -72,6 +74,7 @@ def two_stages_of(rehearsal: Simulation) -> tuple[list[PlannedDay], RealTime, di
         [[(unit, real.on) for _, unit, real in day.units] for day in stages.accounts.passed],
         tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
         tuple(stages.reserve.derates),
+        tuple(stages.new_shares),
     )
     return list(stages.planned), real_time, stages.stores.targets
 

@@ -10,6 +10,7 @@ from coordinator.day_ahead.books import INSTRUCT, PLAN, DayPlan, Instruction, In
 from coordinator.day_ahead.uplift import uplift_parts
 from coordinator.interval.chain.region.pools import contributed
 from coordinator.interval.statements.pools import Pool
+from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
 from coordinator.interval.statements.sheets import Borders
 from coordinator.interval.statements.topics import Step, Topic
@@ -71,4 +72,10 @@ def test_a_plan_names_only_feeders_of_its_region_and_only_from_version_10(versio
 @pytest.mark.parametrize(("version", "code"), [(9, "malformed"), (10, "not_planned")])
 def test_only_version_10_reads_an_instruction_for_the_market(version, code):
     content = Instructions((Instruction("unit", 3600, 7200, True, for_market=True),)).encode()
+    assert planning_region(version).block((INSTRUCT, content), signer="carol") == [code]
+
+
+@pytest.mark.parametrize(("version", "code"), [(9, "malformed"), (10, "not_planned")])
+def test_only_version_10_reads_new_shares(version, code):
+    content = Instructions((), (PlannedShares(FIRST, ()),)).encode()
     assert planning_region(version).block((INSTRUCT, content), signer="carol") == [code]

@@ -21,6 +21,7 @@ from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.chain.terms import TERMS, MarketTerms
 from coordinator.interval.statements.positions import Border, ForPositions, for_positions
+from coordinator.interval.statements.responders import PlannedShare
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
@@ -240,3 +241,26 @@ def test_only_the_operator_instructs_planned_units_in_open_intervals(planned):
     assert instruct(output={"min_w": 0, "steps": [[-1, 5]]}) == "bad_model"
     assert instruct() == ""
     assert DayAhead.of(chain.state.view).instructions(DAY) == [Instruction("unit-oil", 7200, 10_800, False)]
+
+
+def test_only_the_operator_sets_new_shares_in_open_intervals(planned):
+    def set_shares(signer="carol", start_s=7200, duration_s=3600, **changes):
+        interval = {"start_s": start_s, "duration_s": duration_s}
+        shares = {"interval": interval, "units": [{"resource": "unit-oil", "share": 5} | changes]}
+        content = encode_content(INSTRUCT, json.dumps({"instructions": [], "shares": [shares]}))
+        return chain.block((INSTRUCT, content), signer=signer)[0]
+
+    chain = south(planned)
+    assert set_shares() == "not_planned"
+    assert submitted(chain, planned) == ""
+    assert state(chain, Topic(Interval(3600, 3600), Step.GATE), b"") == ""
+    assert set_shares("alice") == "not_operator"
+    assert set_shares(start_s=3600) == "gate_closed"
+    assert set_shares(duration_s=7200) == "no_such_interval"
+    assert set_shares(resource="unit-other") == "bad_plan"
+    assert set_shares(share=-1) == "bad_plan"
+    assert set_shares(available_w=[9, 1]) == "bad_model"
+    assert set_shares() == ""
+    assert state(chain, Topic(Interval(3600, 3600), Step.SCHEDULE, 0, 1), Schedule(0, ()).encode()) == ""
+    assert state(chain, Topic(Interval(7200, 3600), Step.GATE), b"") == ""
+    assert books(chain).planned_shares(Interval(7200, 3600)) == (PlannedShare("unit-oil", 5),)

@@ -299,3 +299,35 @@ def test_a_run_names_missing_room_as_a_study_does(tmp_path, gas_mw, missing_mw):
     studied = ga.Study(tmp_path / "case", security=["unit-coal"], **SMALL).simulate()
     assert f"up to {missing_mw} MW would be missing" in raised("missing-pickup", result.diagnostics)
     assert [*result.warnings] == [*studied.warnings]
+
+
+def with_less_gas(gas_mw):
+    """Return a city without stated shares, whose gas plant has only this much power in the second hour."""
+    return CITY | {
+        "units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ncoal,south,0,200\ngas,south,0,400",
+        "series": "time,demand:south,available:gas\n2030-01-01T00:00Z,400,400\n2030-01-01T01:00Z,400,400",
+        "actual": f"time,available:gas\n2030-01-01T00:00Z,400\n2030-01-01T01:00Z,{gas_mw}",
+    }
+
+
+@pytest.mark.parametrize(("gas_mw", "coal_mw", "hydro_part"), [(0, 60, 1), (20, 100, 0.6)])
+def test_the_failure_of_a_responder_brings_new_shares(tmp_path, gas_mw, coal_mw, hydro_part):
+    """A day ahead, only gas replaces coal. The new plan gives hydro the 60 MW that the line can still carry."""
+    keys = {"security": ["unit-coal"], "day_ahead": True}
+    result = run(tmp_path, with_less_gas(gas_mw), **keys)
+    studied = ga.Study(tmp_path / "case", **SMALL, **keys).simulate()
+    assert result.dispatch["coal"].tolist() == pytest.approx([100, coal_mw], abs=1e-3)
+    assert result.prices.to_numpy() == pytest.approx(studied.prices.to_numpy(), abs=1e-2)
+    assert result.security.verdict == studied.security.verdict
+    shares = result.tables["pickup_shares"].to_pandas()
+    last = shares[shares.interval == shares.interval.max()].set_index("resource").share
+    assert last["unit-hydro"] / (1 - last.get("unit-coal", 0)) == pytest.approx(hydro_part)
+
+
+def test_a_derated_responder_with_a_plan_has_less_room(tmp_path):
+    """Gas is the only responder, and runs at its minimum of 10 MW. With 70 MW, it can replace only 60 MW of coal."""
+    case = with_less_gas(70)
+    case["units"] = "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,900,0\ncoal,south,0,200,0\ngas,south,10,400,1"
+    result = run(tmp_path, case, security=["unit-coal"], day_ahead=True)
+    assert result.tables["pickup_shares"].column("max_mw").to_pylist() == pytest.approx([400, 70])
+    assert "up to 30 MW would be missing" in raised("missing-pickup", result.diagnostics)
