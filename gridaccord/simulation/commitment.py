@@ -528,12 +528,14 @@ class DayAccounts:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
         site_w = Counter[str]()
         highest_w: list[tuple[str, int]] = []
+        room_rents: list[tuple[str, int]] = []
         for region, priced in day.priced.items():
             planned = day.stage.planned[region]
             own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, period)
             site_w.update(dict(own.site_w))
             highest_w += own.highest_w
-        return replace(own, site_w=tuple(site_w.items()), highest_w=tuple(highest_w))
+            room_rents += own.room_rents
+        return replace(own, site_w=tuple(site_w.items()), highest_w=tuple(highest_w), room_rents=tuple(room_rents))
 
     def _sold_losses(self, day: PlannedDay, timed: MarketInterval) -> dict[str, SoldLosses]:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s

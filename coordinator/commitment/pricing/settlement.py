@@ -117,7 +117,7 @@ def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence
     return net_micro
 
 
-def _room_rents(priced: Priced, number: int) -> tuple[Counter[str], Counter[str]]:
+def day_ahead_room_rents(priced: Priced, number: int) -> tuple[Counter[str], Counter[str]]:
     """Return the day-ahead rent of each terminal's room, and the part of it that lies above the unit's position.
 
     Both are power times price. The rest of the rent makes up for the lower price at the terminal.
@@ -162,7 +162,7 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
-    room_rents, unsold_rents = _room_rents(priced, number)
+    room_rents, unsold_rents = day_ahead_room_rents(priced, number)
     found = {}
     for position, charge in zip(priced.positions, reserve_shares_micro or [0] * len(priced.positions), strict=True):
         if name := position.name:

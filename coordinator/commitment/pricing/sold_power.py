@@ -4,6 +4,9 @@ A day ahead, a responder has sold its position, and the room for what it would p
 reserve in a two-settlement market, real time pays only for the deviation:
 
     payment = shadow price of room * (highest power - position - sold room)
+
+Room that a derate takes away costs at most what it has earned a day ahead (the no-pay rule of reserve markets). A unit
+without any power forfeits just that, so no owner gains by overstating an outage.
 """
 
 from __future__ import annotations
@@ -14,8 +17,10 @@ from dataclasses import dataclass
 
 from coordinator.commitment.model import Assets, Plan
 from coordinator.commitment.pricing.result import Bid, Priced
+from coordinator.commitment.pricing.settlement import day_ahead_room_rents
 from coordinator.commitment.pricing.sharing import Sharing
-from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.ledger.formats.codec import Int64, Int128, Record
+from coordinator.market.fixed_point import PRICE_BITS
 from topology.grid import terminal_site
 from topology.pickup import PowerRange
 
@@ -35,13 +40,15 @@ def sold_ranges_w(assets: Assets, plan: Plan, bids: Iterable[Bid], number: int) 
 class SoldPower(Record):
     """The injection at each site after losses, the flow on each link, and the highest power at each terminal.
 
-    `angles` are those of the `Border`.
+    `angles` are those of the `Border`. `room_rents` has what the room above each position has earned, in W times
+    micro-units per MWh.
     """
 
     site_w: _ByName
     link_w: _ByName
     highest_w: _ByName
     angles: _ByName = ()
+    room_rents: tuple[tuple[str, Int128], ...] = ()
 
     @staticmethod
     def of(assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, number: int) -> SoldPower:
@@ -57,9 +64,9 @@ class SoldPower(Record):
         cleared = terms.intervals[number]
         links = (link.name for link in terms.networks[cleared.network].links)
         link_w = tuple(zip(links, cleared.link_w, strict=True))
-        return SoldPower(
-            tuple(site_w.items()), link_w, highest_w, terms.borders[number].angles if terms.borders else ()
-        )
+        angles = terms.borders[number].angles if terms.borders else ()
+        _, room_rents = day_ahead_room_rents(priced, number)
+        return SoldPower(tuple(site_w.items()), link_w, highest_w, angles, tuple(room_rents.items()))
 
     def injections_w(self, link_ends: Iterable[tuple[str, str, int]]) -> Counter[str]:
         """Return the injection at each site. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""
@@ -75,3 +82,18 @@ class SoldPower(Record):
         It has sold no room beyond its highest power, even if room was missing, or if its share has grown since.
         """
         return min(dict(self.site_w).get(terminal, 0) + pickup_w, dict(self.highest_w).get(terminal, 0))
+
+    def least_rent_exact(self, terminal: str, highest_w: int, price: int) -> int:
+        """Return the lowest real-time rent of a responder's room, in W times a fixed-point price.
+
+        `price` is the sum of the real-time shadow prices of its room. They lower the price at its terminal, so their
+        part here makes the unit buy back a missing position at the LMP:
+
+            least rent = -price * missing position - day-ahead rent * lost room / room above the position
+        """
+        position_w = dict(self.site_w).get(terminal, 0)
+        room_w = dict(self.highest_w).get(terminal, 0) - position_w
+        left_w = highest_w - position_w
+        earned_exact = max(dict(self.room_rents).get(terminal, 0), 0) << PRICE_BITS
+        lost_w = room_w - max(left_w, 0)
+        return price * min(left_w, 0) - (earned_exact * lost_w // room_w if lost_w > 0 else 0)

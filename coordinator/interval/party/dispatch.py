@@ -103,9 +103,14 @@ def room_rents_exact(
     """Return the price of room times the power that each responder has not `sold` a day ahead, by its terminal."""
     highest_w = {responder.terminal: responder.highest_w for responder in responders}
     rents = Counter[str]()
+    price_at = Counter[str]()
     for room in prices:
+        price_at[room.terminal] += room.price
         sold_w = sold.with_room_w(room.terminal, room.sold_pickup_w) if sold else 0
         rents[room.terminal] += room.price * (highest_w.get(room.terminal, 0) - sold_w)
+    for terminal, price in price_at.items():
+        if sold and terminal in highest_w:
+            rents[terminal] = max(rents[terminal], sold.least_rent_exact(terminal, highest_w[terminal], price))
     return rents
 
 

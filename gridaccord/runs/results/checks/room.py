@@ -29,6 +29,7 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
     mwh_per_w = interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
     for number, region in enumerate(record.regions):
         due_micro = defaultdict[str, float](float)
+        price_at = defaultdict[str, float](float)
         allowed_micro = 4.0
         if outcome is not None and outcome.outages.is_priced_room.any():
             sold, flow_w = _as_sold(region, interval, outcome)
@@ -39,6 +40,11 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
                     sold_w = min(position_w + pickup_w, dict(sold.highest_w).get(terminal, 0))
                     allowed_micro += _ROUNDING_W * price * mwh_per_w
                 due_micro[terminal] += price * (highest_w.get(terminal, 0) - sold_w) * mwh_per_w
+                price_at[terminal] += price
+            for terminal in price_at.keys() & highest_w.keys():
+                if sold is not None:
+                    most_micro = _most_charge(sold, terminal, highest_w[terminal], price_at[terminal]) * mwh_per_w
+                    due_micro[terminal] = max(due_micro[terminal], -most_micro)
             yield from _false_flows(outcome, number, sold) if sold else ()
         for row in region.schedules[interval].schedule.rows:
             due = due_micro.get(terminal_site(row.resource), 0.0) if due_micro else 0.0
@@ -47,6 +53,15 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
                     row.resource,
                     f"the schedule pays {row.room_micro} micro-units for its room, but {due:.0f} are due",
                 )
+
+
+def _most_charge(sold: SoldPower, terminal: str, highest_w: int, price: float) -> float:
+    """Return the most that a derate costs, in W times price. Lost room costs no more than it has earned."""
+    position_w = dict(sold.site_w).get(terminal, 0)
+    ahead_w = dict(sold.highest_w).get(terminal, 0)
+    kept_w = max(highest_w, position_w)
+    lost_part = (ahead_w - kept_w) / (ahead_w - position_w) if kept_w < ahead_w else 0.0
+    return price * (kept_w - highest_w) + lost_part * max(dict(sold.room_rents).get(terminal, 0), 0)
 
 
 def _settled_plan(region: RegionHistory, interval: Interval) -> DayPlan | None:

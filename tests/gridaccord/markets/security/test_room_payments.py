@@ -4,7 +4,7 @@ import pytest
 
 import gridaccord as ga
 from tests.gridaccord.markets.support.secured_cases import LINES, written
-from tests.gridaccord.markets.support.unit_outages import RIGID, STAGES
+from tests.gridaccord.markets.support.unit_outages import CITY, RIGID, STAGES
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 SMALL = {"organizations": 1, "devices": {"meters": 8, "flexible_share": 0}}
@@ -113,6 +113,39 @@ def test_real_time_pays_for_room_that_gets_scarce_only_then(tmp_path, case):
 def test_a_derated_responder_buys_back_the_room_that_it_has_lost(tmp_path):
     tables = TOWN | {"series": hours("available:hydro", 450), "actual": hours("available:hydro", 400)}
     assert settled_in_two_stages(tmp_path, tables) == pytest.approx([30 * 450 - 30 * 50, 2000], abs=0.1)
+
+
+@pytest.mark.heavy(keep=["20"])
+@pytest.mark.parametrize("gas_mw", [0, 20])
+def test_lost_room_that_has_earned_nothing_costs_nothing(tmp_path, gas_mw):
+    """Idle gas is the only responder. With 20 MW, it lacks 80 MW for coal, and room has its penalty of 2,500."""
+    tables = CITY | {
+        "units": CITY["units"].replace("900,3", "900,0"),
+        "series": hours("demand:south,available:gas", "400,400"),
+        "actual": hours("available:gas", gas_mw),
+    }
+    result = on_both(tmp_path, tables, security="unit-coal", day_ahead=True)
+    assert result.profits["gas"].tolist() == pytest.approx([0, 0], abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
+
+
+@pytest.mark.heavy(keep=["400-12000-4500"])
+@pytest.mark.parametrize(("hydro_mw", "profit", "deficit"), [(400, 12_000, 4500), (220, 3900, 18_000)])
+def test_lost_room_costs_at_most_what_it_has_earned(tmp_path, hydro_mw, profit, deficit):
+    """Hydro has sold 250 MW at 30, and got 30 * 450 for its room. Then oil sets an LMP of 150, and room costs 120.
+
+    Hydro pays 30 for each MW of lost room, and 150 - 30 for each MW of its position that it lacks. The operator pays
+    the other 90 for the lost room.
+    """
+    tables = TOWN | {
+        "units": TOWN["units"].replace("south,0,400", "south,0,60") + "\noil,south,0,900,0",
+        "cost_polynomials": TOWN["cost_polynomials"] + "\noil,0,150",
+        "series": hours("available:hydro", 450),
+        "actual": hours("available:hydro", hydro_mw),
+    }
+    result = on_both(tmp_path, tables, security="unit-coal", day_ahead=True)
+    assert result.profits["hydro"].tolist() == pytest.approx([profit] * 2, abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(2 * deficit, abs=0.1)
 
 
 @pytest.mark.heavy(keep=["line"])
