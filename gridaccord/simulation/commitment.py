@@ -528,6 +528,7 @@ class DayAccounts:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
         site_w = Counter[str]()
         highest_w: list[tuple[str, int]] = []
+        room_rents: list[tuple[str, int]] = []
         stated_w: list[tuple[str, int]] = []
         feeder_room = Counter[str]()
         for region, priced in day.priced.items():
@@ -535,12 +536,14 @@ class DayAccounts:
             own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, period)
             site_w.update(dict(own.site_w))
             highest_w += own.highest_w
+            room_rents += own.room_rents
             stated_w += own.stated_w
             feeder_room.update(dict(own.feeder_room))
         return replace(
             own,
             site_w=tuple(site_w.items()),
             highest_w=tuple(highest_w),
+            room_rents=tuple(room_rents),
             stated_w=tuple(stated_w),
             feeder_room=tuple(feeder_room.items()),
         )

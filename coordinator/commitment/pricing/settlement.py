@@ -117,7 +117,9 @@ def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence
     return net_micro
 
 
-def _room_rents(priced: Priced, number: int, rows: Iterable[tuple[str, int]]) -> tuple[Counter[str], Counter[str]]:
+def day_ahead_room_rents(
+    priced: Priced, number: int, rows: Iterable[tuple[str, int]]
+) -> tuple[Counter[str], Counter[str]]:
     """Return the day-ahead rent of each terminal in some `room_rows`, and the part of it above the unit's position.
 
     Both are power times price. The rest of the rent makes up for the lower price at the terminal.
@@ -143,7 +145,7 @@ def feeder_room_costs(priced: Priced, number: int) -> dict[str, int]:
     cleared = priced.terms.intervals[number]
     bounds = priced.terms.networks[cleared.network].rows
     rows = [(one.line, row) for row, one in enumerate(bounds) if cleared.row_prices[row] and one.is_feeder_room]
-    _, unsold = _room_rents(priced, number, rows)
+    _, unsold = day_ahead_room_rents(priced, number, rows)
     return {terminal: unsold[terminal] for terminal, _ in rows}
 
 
@@ -174,7 +176,7 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
-    room_rents, unsold_rents = _room_rents(priced, number, terms.room_rows(number))
+    room_rents, unsold_rents = day_ahead_room_rents(priced, number, terms.room_rows(number))
     found = {}
     for position, charge in zip(priced.positions, reserve_shares_micro or [0] * len(priced.positions), strict=True):
         if name := position.name:

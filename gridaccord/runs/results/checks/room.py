@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from coordinator.commitment.pricing.settlement import feeder_room_costs
 from coordinator.commitment.pricing.sold_power import SoldPower
@@ -22,6 +23,15 @@ from topology.units import W_PER_MW
 _ROUNDING_W = 4
 
 
+class _Limit(NamedTuple):
+    """A responder's room after one outage: its price in micro-units per MWh, and the pick-up at the sold flows."""
+
+    terminal: str
+    price: float
+    pickup_w: float
+    is_for_feeders: bool
+
+
 def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[str, str]]:
     """Yield the element and the problem of each wrong payment for room, in an interval that has an outcome."""
     interval = ended.interval
@@ -29,24 +39,22 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
     outcome = ended.agreement.outcome if ended.agreement else None
     mwh_per_w = interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
     for number, region in enumerate(record.regions):
-        due_micro = defaultdict[str, float](float)
+        due_micro: dict[str, float] = {}
         allowed_micro = 4.0
         schedule = region.schedules[interval].schedule
         for_feeders_micro = 0.0 if region.schedules[interval].is_alone else _sold_feeder_room_micro(region, interval)
         if outcome is not None and outcome.outages.is_priced_room.any():
             sold, flow_w = _as_sold(region, interval, outcome)
-            power_w = {terminal_site(row.resource): row.power_w for row in schedule.rows}
-            for terminal, price, pickup_w, is_for_feeders in _priced_room(outcome, number, flow_w):
-                sold_w = 0.0
-                position_w = 0
-                if sold is not None:
-                    position_w = dict(sold.site_w).get(terminal, 0)
-                    sold_w = min(position_w + pickup_w, dict(sold.highest_w).get(terminal, 0))
-                    allowed_micro += _ROUNDING_W * price * mwh_per_w
-                due_micro[terminal] += price * (highest_w.get(terminal, 0) - sold_w) * mwh_per_w
-                if is_for_feeders:
-                    held_w = highest_w.get(terminal, 0) - power_w.get(terminal, 0)
-                    for_feeders_micro += price * (held_w - (sold_w - position_w)) * mwh_per_w
+            limits = [*_priced_room(outcome, number, flow_w)]
+            due_micro = {terminal: rent * mwh_per_w for terminal, rent in _rents(limits, highest_w, sold).items()}
+            if sold is not None:
+                allowed_micro += _ROUNDING_W * sum(limit.price for limit in limits) * mwh_per_w
+            # The lower price at a terminal collects a part of the rent. Demand pays the rest of that for feeders.
+            of_feeders = [limit for limit in limits if limit.is_for_feeders]
+            deviation_w = Counter({terminal_site(row.resource): row.power_w for row in schedule.rows if of_feeders})
+            deviation_w.subtract(dict(sold.site_w) if sold else {})
+            collected = sum(limit.price * deviation_w[limit.terminal] for limit in of_feeders)
+            for_feeders_micro += (sum(_rents(of_feeders, highest_w, sold).values()) - collected) * mwh_per_w
             yield from _false_flows(outcome, number, sold) if sold else ()
         stated_micro = schedule.feeder_room.cost_micro if schedule.feeder_room else 0
         if abs(stated_micro - for_feeders_micro) > allowed_micro + abs(for_feeders_micro) * 1e-9:
@@ -59,6 +67,33 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
                     row.resource,
                     f"the schedule pays {row.room_micro} micro-units for its room, but {due:.0f} are due",
                 )
+
+
+def _rents(limits: Sequence[_Limit], highest_w: Mapping[str, int], sold: SoldPower | None) -> dict[str, float]:
+    """Return the real-time rent of these limits by terminal, in W times price."""
+    rents = defaultdict[str, float](float)
+    price_at = defaultdict[str, float](float)
+    for terminal, price, pickup_w, _ in limits:
+        sold_w = 0.0
+        if sold is not None:
+            position_w = dict(sold.site_w).get(terminal, 0)
+            sold_w = min(position_w + pickup_w, dict(sold.highest_w).get(terminal, 0))
+        rents[terminal] += price * (highest_w.get(terminal, 0) - sold_w)
+        price_at[terminal] += price
+    for terminal in price_at.keys() & highest_w.keys():
+        if sold is not None:
+            most_charge = _most_charge(sold, terminal, highest_w[terminal], price_at[terminal])
+            rents[terminal] = max(rents[terminal], -most_charge)
+    return rents
+
+
+def _most_charge(sold: SoldPower, terminal: str, highest_w: int, price: float) -> float:
+    """Return the most that a derate costs, in W times price. Lost room costs no more than it has earned."""
+    position_w = dict(sold.site_w).get(terminal, 0)
+    ahead_w = dict(sold.highest_w).get(terminal, 0)
+    kept_w = max(highest_w, position_w)
+    lost_part = (ahead_w - kept_w) / (ahead_w - position_w) if kept_w < ahead_w else 0.0
+    return price * (kept_w - highest_w) + lost_part * max(dict(sold.room_rents).get(terminal, 0), 0)
 
 
 def _settled_plan(region: RegionHistory, interval: Interval) -> DayPlan | None:
@@ -99,11 +134,8 @@ def _as_sold(region: RegionHistory, interval: Interval, outcome: PublicOutcome) 
     return SoldPower.of(planned.assets, planned.plan, priced, planned.sharing, number), flow_w
 
 
-def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[tuple[str, float, float, bool]]:
-    """Yield the terminal, the price in micro-units per MWh, and the pick-up at these flows, of a region's limits.
-
-    The last entry says whether the outage is the stated loss of a feeder.
-    """
+def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[_Limit]:
+    """Yield a region's limits that have a price, with the pick-up at these flows."""
     limits = outcome.outages[outcome.outages.is_priced_room]
     for row, line in enumerate(limits.line.tolist()):
         if outcome.flowgates[line].owner == region:
@@ -111,7 +143,7 @@ def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iter
             pickup_w = sum(factor * flow_w[failing] for failing, factor in terms) / 2**FACTOR_BITS
             price = -limits.shadow_price.item(row) * limits.weight.item(row) / 2 ** (PRICE_BITS + FACTOR_BITS)
             is_for_feeders = is_stated_loss(outcome.flowgates[limits.outage.item(row)].branch)
-            yield outcome.flowgates[line].branch, price, pickup_w + limits.kept_w.item(row), is_for_feeders
+            yield _Limit(outcome.flowgates[line].branch, price, pickup_w + limits.kept_w.item(row), is_for_feeders)
 
 
 def _false_flows(outcome: PublicOutcome, region: int, sold: SoldPower) -> Iterator[tuple[str, str]]:

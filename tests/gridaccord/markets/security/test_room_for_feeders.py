@@ -93,3 +93,13 @@ def test_the_surplus_from_losses_pays_for_the_room_too(tmp_path):
     result = on_both(tmp_path, tables, losses=True)
     assert result.totals["loss_refund"] < -500
     assert result.totals["operator_surplus"] == pytest.approx(0, abs=0.1)
+
+
+def test_demand_pays_for_the_room_that_a_derated_responder_still_holds(tmp_path):
+    """Hydro has sold 410 MW, and room for 40. Derated, it returns that 1,200, and holds back its 20 MW at 2,500."""
+    tables = THREE_LOADS | {
+        "units": LANE["units"].replace("0,400", "0,900"),
+        "series": hours("available:hydro", 450, 450),
+        "actual": hours("available:hydro", 450, 20),
+    }
+    assert_shared(on_both(tmp_path, tables, day_ahead=True), 1200 + 2500 * 20)
