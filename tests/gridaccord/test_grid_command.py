@@ -71,7 +71,7 @@ def check(home: Path, text: str, *options: str) -> Ran:
         ("branches: [{id: 1, rating_a_mw: 5}, {id: 1, in_service: false}]", "branch 1 is listed twice"),
         ("branches: [{id: 4, in_service: false}]", "tie-line 4: only its ratings can change.*tie_outage"),
         ("branches: [{id: 1, reactance_pu: 0.1}]", "also needs resistance_pu"),
-        ("branches: [{id: 1, resistance_pu: 0.1, reactance_pu: 0.1}]", "add `convention: admittance`"),
+        ("branches: [{id: 1, resistance_pu: 0.1, reactance_pu: 0.1}]", "add `convention: matpower`"),
         (f"branches: [{{id: 1, from_bus: mill, to_bus: lake, {NEW_LINE}}}]", "branch 1 exists already"),
         (f"branches: [{{id: 6, from_bus: mill, to_bus: lake, {NEW_LINE}}}]", "region valley has a branch 6 too"),
         (f"branches: [{{id: 9, from_bus: mill, to_bus: town, {NEW_LINE}}}]", "the region has no bus town"),
@@ -112,7 +112,7 @@ def test_a_new_rating_of_a_tie_line_also_depends_on_the_other_end(consortium: Pa
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("convention", ["admittance", "pglib", "matpower"])
+@pytest.mark.parametrize("convention", ["pglib", "matpower"])
 def test_a_file_gives_the_network_that_init_builds_from_the_changed_case(convention: str) -> None:
     grid = read_case(JANUARY).with_convention(convention).operated_with("n-1", True).grid
     first = cut_network(build_dc_network(grid), regions_by_area(grid))

@@ -40,17 +40,11 @@ def test_pglib_takes_the_series_susceptance_and_ignores_taps_and_shifts() -> Non
     assert network.shift_flow_w.tolist() == [0]
 
 
-def test_the_default_takes_the_series_susceptance_with_tap_and_shift() -> None:
-    """0.04 / (0.03^2 + 0.04^2) / 1.25 = 12.8 per unit."""
+def test_the_default_counts_the_tap_and_the_shift_but_no_resistance() -> None:
+    """1 / 0.04 / 1.25 = 20 per unit, as in MATPOWER, pandapower and PyPSA."""
     network = build_dc_network(grid_of(line(0.03, 0.04, tap=1.25, shift_deg=9.0)))
-    assert network.susceptance_w_per_rad.tolist() == [1280 * MW]
-    assert network.shift_flow_w.tolist() == [-watts(1280 * pi / 20)]
-
-
-def test_without_taps_and_shifts_the_default_is_the_model_of_pglib() -> None:
-    grid = grid_of(line(0.013, 0.07))
-    default, pglib = build_dc_network(grid), build_dc_network(grid, "pglib")
-    assert default.susceptance_w_per_rad.tolist() == pglib.susceptance_w_per_rad.tolist()
+    assert network.susceptance_w_per_rad.tolist() == [2000 * MW]
+    assert network.shift_flow_w.tolist() == [-watts(2000 * pi / 20)]
 
 
 def test_matpower_takes_the_reactance_with_tap_and_shift() -> None:
@@ -77,7 +71,7 @@ def test_a_transformer_with_a_tap_takes_less_of_the_flow() -> None:
     assert network.susceptance_w_per_rad * (network.incidence @ angles) == pytest.approx([50 * MW, 40 * MW], abs=2.0)
 
 
-@pytest.mark.parametrize("convention", ["admittance", "pglib", "matpower"])
+@pytest.mark.parametrize("convention", ["pglib", "matpower"])
 def test_a_rating_limits_both_directions_unless_there_is_a_reverse_rating(convention: str) -> None:
     network = build_dc_network(grid_of(line(ratings=Ratings(30.0, 40.0, 50.0))), convention)  # type: ignore[arg-type]
     assert (network.flow_min_w.tolist(), network.flow_max_w.tolist()) == ([-30 * MW], [30 * MW])

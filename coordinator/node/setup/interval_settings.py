@@ -176,7 +176,7 @@ class IntervalSettings(Strict):
     connections: dict[str, Connection] = Field(default_factory=dict)
     """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
     convention: Convention | None = None
-    """The DC model: `admittance`, `matpower` or `pglib`. Without this key, the case has its own."""
+    """The DC model: `matpower` or `pglib`. Without this key, the case has its own."""
     security: OutageList = ()
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids.
 

@@ -178,7 +178,7 @@ class ChangeFile(Strict):
     def _model(self, entry: BranchEntry, before: ChangedGrid) -> BranchModel:
         """Return the branch as `init` would model it."""
         if self.convention is None and (entry.resistance_pu, entry.tap, entry.shift_deg) != (0, 1, 0):
-            remedy = "add `convention: admittance`, `matpower` or `pglib`, as `gridaccord validate` shows for the case"
+            remedy = "add `convention: matpower` or `pglib`, as `gridaccord validate` shows for the case"
             raise ConfigurationError(f"branch {entry.id}: its model depends on the convention; {remedy}")
         branch = Branch(
             entry.id, "a", "b", entry.resistance_pu or 0, entry.reactance_pu or 0, entry.tap, entry.shift_deg

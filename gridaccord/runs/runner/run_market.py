@@ -12,7 +12,7 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.stamps import Format
 from topology.case_archive import case_archive, read_case_archive
-from topology.grid import DEFAULT_CONVENTION, Case
+from topology.grid import Case
 
 _CASE = "case.npz"
 _FILE = "market.json"
@@ -45,9 +45,9 @@ def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
     """Return the case with which a run began, or read its files if the run has none. Raises GridError, FormatError."""
     if CASE_FILES in folder.manifest():
         return read_case_archive(folder.path / _CASE)
-    case = scenario.read_case()
-    # The releases that stored no case had another default.
-    return case.with_convention("pglib") if case.grid.convention == DEFAULT_CONVENTION else case
+    # The releases that stored no case had another default, and the first two knew no other convention.
+    is_matpower = folder.manifest().get("convention") == "matpower"
+    return scenario.read_case().with_convention("matpower" if is_matpower else "pglib")
 
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:

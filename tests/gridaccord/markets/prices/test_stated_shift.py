@@ -29,7 +29,7 @@ def test_the_shift_of_a_table_counts():
     assert "phase-shift-ignored" not in codes_of(result.diagnostics)
 
 
-@pytest.mark.parametrize(("convention", "cost"), [("admittance", COST), ("matpower", COST), ("pglib", 3000)])
+@pytest.mark.parametrize(("convention", "cost"), [("matpower", COST), ("pglib", 3000)])
 def test_a_written_folder_keeps_its_convention(convention, cost, tmp_path):
     write_csv_folder(shifted().study().case.with_convention(convention), tmp_path / "case")
     assert ga.read_case(tmp_path / "case").grid.convention == convention
