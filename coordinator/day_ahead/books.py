@@ -316,7 +316,7 @@ class Instructions(Record):
 
 @dataclass(frozen=True, slots=True)
 class Derates(Record):
-    """The transaction `day_ahead_derates`: an owner declares the available power of units that hold reserve."""
+    """The transaction `day_ahead_derates`: an owner declares the available power of units with reserve or a share."""
 
     derates: tuple[Derate, ...]
 

@@ -46,6 +46,7 @@ from coordinator.day_ahead.books import (
 )
 from coordinator.day_ahead.joint_plans import divided
 from coordinator.day_ahead.registering import check_connection, check_costs, check_day, check_registered, check_sold
+from coordinator.day_ahead.reserve import restore_derates, take_derates
 from coordinator.day_ahead.results import check_fields
 from coordinator.day_ahead.shares import check_shares, keep_new_shares
 from coordinator.interval.chain.region import RegionIntervals
@@ -153,6 +154,7 @@ def keep_plan(context: Context, given: DayPlan, replaced: DayPlan | None) -> Non
     books = DayAhead(context.records)
     day = given.day
     released = books.released_names(replaced.day) if replaced else []
+    derates = take_derates(books, replaced) if replaced else []
     if replaced and replaced.day != day:
         _end_early(context, replaced, day.start_s)
     for other in books.days():
@@ -167,6 +169,7 @@ def keep_plan(context: Context, given: DayPlan, replaced: DayPlan | None) -> Non
     for name, plan in of_feeders.items():
         enclose(feeder_mail(region, name), PLAN, day, plan.encode())
     _keep_rules(context, day)
+    restore_derates(books, derates)
     _expect_uplift(region, own)
     for name in released:
         if name in given.names:

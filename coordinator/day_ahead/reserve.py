@@ -5,7 +5,7 @@ A day that was planned before protocol version 6 has none of this.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from coordinator.commitment.bands import Band
@@ -69,8 +69,8 @@ def on_derates(context: Context, content: bytes) -> None:
     books = DayAhead(context.records)
     derates = Derates.decode(content).derates
     planned = books.plan_at(derates[0].start_s) if derates else None
-    if planned is None or planned.priced is None or not books.rules(planned.day).has(Rule.FREE_RESERVE):
-        raise Rejected("not_planned", "give a time in a day that was sold ahead, under version 6 or later")
+    if planned is None or not books.rules(planned.day).has(Rule.FREE_RESERVE if planned.priced else Rule.PICKUP):
+        raise Rejected("not_planned", "give a time in a day planned under version 10, or sold under version 6 or later")
     day = planned.day
     starts_s = range(day.start_s, day.end_s, region.parameters.duration_s)
     place_of = {unit.name: place for place, unit in enumerate(planned.assets.units)}
@@ -90,6 +90,23 @@ def on_derates(context: Context, content: bytes) -> None:
             raise Rejected("bad_model", f"{name}: the available power is negative; give 0 W or more")
         key = _key(DERATE_KEY, planned, derate.start_s) + place_of[name].to_bytes(4)
         context.records.put(key, derate.available_w.to_bytes(8))
+
+
+def take_derates(books: DayAhead, planned: DayPlan) -> list[tuple[bytes, bytes]]:
+    """Delete the derates of a day, and return them for `restore_derates`."""
+    prefix = DERATE_KEY + planned.day.encode()
+    entries = [*books.records.items(prefix)]
+    for key, _ in entries:
+        books.records.delete(key)
+    return [(key.removeprefix(prefix), value) for key, value in entries]
+
+
+def restore_derates(books: DayAhead, derates: Iterable[tuple[bytes, bytes]]) -> None:
+    """Store derates with the plans that now cover them. A plan for the rest of a day keeps the order of the units."""
+    for start_and_unit, value in derates:
+        start_s = int.from_bytes(start_and_unit[:8])
+        for day in (day for day in books.days() if day.start_s <= start_s < day.end_s):
+            books.records.put(DERATE_KEY + day.encode() + start_and_unit, value)
 
 
 def _key(prefix: bytes, planned: DayPlan, start_s: int) -> bytes:

@@ -30,14 +30,14 @@ class Derate(Record):
     available_w: Int64
 
 
-def derated_w(award: Award, output: Output | None, reach_w: int, offered_w: int) -> int | None:
-    """Return the available power to declare for a unit, or None if that covers its award.
+def derated_w(needed_w: int, output: Output | None, reach_w: int, offered_w: int) -> int | None:
+    """Return the available power to declare for a unit, or None if it has the `needed_w` on which its plan counts.
 
     The unit can really have `output`, and its ramps let it offer `reach_w`. If a strategy offers less, the market
     cannot call the rest.
     """
     available_w = offered_w if output is None or offered_w < reach_w - ROUNDING_W else output.max_w
-    return available_w if available_w < award.position_w + award.up_w - ROUNDING_W else None
+    return available_w if available_w < needed_w - ROUNDING_W else None
 
 
 def missing_reserve_w(

@@ -6,8 +6,9 @@ from dataclasses import replace
 import pytest
 
 from coordinator.commitment.model import Output
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.awards import Award, awards_in, with_free_reserve
-from coordinator.day_ahead.books import DERATES, DayAhead
+from coordinator.day_ahead.books import DERATES, DayAhead, Derates
 from coordinator.day_ahead.reserve import declared_w
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import Step, Topic
@@ -18,6 +19,7 @@ from gridaccord.cli.consortium.contents import encode_content
 from tests.coordinator.commitment.markets import M
 from tests.coordinator.day_ahead.test_positions import DAY, south, submitted
 from tests.coordinator.day_ahead.test_positions import planned as planned
+from tests.coordinator.day_ahead.test_region import plan, planning_region, register
 from tests.coordinator.interval.test_interval_region import books, offer, state
 
 
@@ -75,3 +77,10 @@ def test_only_the_owner_declares_the_derate_of_a_planned_unit_in_an_open_interva
     assert declare() == declare(available_mw=60) == ""
     day_ahead = DayAhead.of(chain.state.view)
     assert [declared_w(day_ahead, planned, start_s) for start_s in (7200, 10_800)] == [{"unit-gas": 60 * M}, {}]
+
+
+@pytest.mark.parametrize(("version", "code"), [(9, "not_planned"), (10, "")])
+def test_a_day_without_prices_takes_derates_from_version_10_on(version, code):
+    chain = planning_region(version)
+    assert (register(chain), plan(chain)) == ("", "")
+    assert chain.block((DERATES, Derates((Derate("unit", 3600, M),)).encode()), signer="alice") == [code]

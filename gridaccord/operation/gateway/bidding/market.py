@@ -35,6 +35,7 @@ class Day:
         self.models = self.planned.models.singles()
         self.units = {unit.name: unit for unit in self.planned.assets.units}
         self.unit_plans = dict(zip(self.units, plan.units, strict=True))
+        self.shares = dict(self.planned.shares)
         self.sold: dict[str, result.Position] = (
             {sold.name: sold for sold in priced.positions if sold.name} if priced else {}
         )
@@ -176,6 +177,18 @@ class Market:
         """The reserve that the chain keeps free in the offered interval."""
         day = self.day_at(self.interval.start_s)
         return held_awards(self.day_ahead, day.planned, self.interval.start_s) if day else {}
+
+    def needed_w(self, name: str) -> int | None:
+        """Return the available power on which the chain counts, if a planned unit picks up or holds reserve."""
+        start_s = self.interval.start_s
+        day = self.day_at(start_s)
+        if day is None or name not in day.units:
+            return None
+        period = day.period(start_s)
+        if name in day.shares and day.shares[name][period] and (output := day.units[name].output(period)):
+            return output.max_w
+        award = self.awards.get(name)
+        return award.position_w + award.up_w if award else None
 
     @cached_property
     def declared_w(self) -> Mapping[str, int]:

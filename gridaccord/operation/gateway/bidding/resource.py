@@ -150,17 +150,19 @@ class ResourceBidder:
         return day.with_planned_price(self._name, market.interval.start_s, offer) if day else offer
 
     def _derate(self, market: Market, resource: Resource, cost: Curve, offer: Curve) -> Derate | None:
-        """Return the declaration that a planned unit owes for its reserve. An offer without power needs none."""
-        award = market.awards.get(self._name)
+        """Return the declaration that a planned unit owes for its reserve, or for its room as a responder."""
         day = market.day_at(market.interval.start_s)
-        if not (award and day and self._name in day.units and offer.highest_w):
+        needed_w = market.needed_w(self._name)
+        if day is None or needed_w is None:
+            return None
+        # An offer without power says enough, unless the chain replaces it with the band of a plan without prices.
+        if not offer.highest_w and (day.planned.priced or not market.day_of(self._name)):
             return None
         models = market.models(self._name) or day.models[self._name]
         expected = {key: file.expected(market) for key, file in self._files.items()}
         output = self._running_output(market, models, self._output(market, models, expected))
         limited = as_output(self._limited(as_curve(output), resource)) if output else None
-        needed_w = award.position_w + award.up_w
-        available_w = derated_w(award, limited, cost.highest_w, offer.highest_w)
+        available_w = derated_w(needed_w, limited, cost.highest_w, offer.highest_w)
         if available_w is None:
             # The gateway takes back only its own declaration. The owner may know of another derate.
             if self._derated_in != market.interval:

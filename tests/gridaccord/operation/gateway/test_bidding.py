@@ -1,6 +1,7 @@
 """The gateway's bidders give the schedules of a study, and keep to the rules of their units when things go wrong."""
 
 import asyncio
+import os
 from contextlib import closing
 from dataclasses import replace
 from itertools import groupby, pairwise
@@ -382,25 +383,47 @@ def test_a_control_alone_leaves_the_offers_to_another_program(planned):
     assert "storage-bat" in planned.offers()
 
 
-@pytest.mark.parametrize(("version", "declared_w"), [(5, []), (6, [1_200_000])])
-def test_a_gateway_declares_the_power_that_no_longer_covers_an_award(planned, study, version, declared_w):
-    """In the sixth hour, the position and the reserve of hydro need all its 1.5 MW."""
+def declared_by_hydro(town, *available_mw):
+    """Return the derates that a new gateway sends while these forecasts follow each other. The chain takes each."""
 
-    def declared(available_mw):
-        (planned.folder / "water.csv").write_text(hourly([available_mw] * len(TIMES)))
-        devices = {"unit-hydro": DeviceSettings.model_validate({"offer": {"available": "water.csv"}})}
-        calls = MagicMock(organization="alpha", send=AsyncMock(return_value=SimpleNamespace(code="")))
-        calls.with_salt.return_value.hash = bytes(32)
-        offering = Offering(devices, planned.folder, planned, MagicMock(), calls)
+    def send(kind, content):
+        for derate in Derates.decode(content).derates if kind == DERATES else ():
+            declared_w.append(derate.available_w)
+            town.declare(derate)
+        return SimpleNamespace(code="")
+
+    declared_w = []
+    devices = {"unit-hydro": DeviceSettings.model_validate({"offer": {"available": "water.csv"}})}
+    calls = MagicMock(organization="alpha", send=AsyncMock(side_effect=send))
+    calls.with_salt.return_value.hash = bytes(32)
+    offering = None
+    for number, mw in enumerate(available_mw):
+        (town.folder / "water.csv").write_text(hourly([mw] * len(TIMES)))
+        os.utime(town.folder / "water.csv", (OPENS_S + number,) * 2)
+        offering = offering or Offering(devices, town.folder, town, MagicMock(), calls)
         for _ in range(2):
             offering.bidding.has_news = True
             asyncio.run(offering.seal(MagicMock()))
-        sent = (Derates.decode(call.args[1]) for call in calls.send.call_args_list if call.args[0] == DERATES)
-        return [derate.available_w for content in sent for derate in content.derates]
+    return declared_w
 
+
+@pytest.mark.parametrize(("version", "declared_w"), [(5, []), (6, [1_200_000])])
+def test_a_gateway_declares_the_power_that_no_longer_covers_an_award(planned, study, version, declared_w):
+    """In the sixth hour, the position and the reserve of hydro need all its 1.5 MW."""
     with planned.view() as view:
         DayAhead.of(view).records.put(RULES_KEY + study.plan.day.encode(), PlanRules(version).encode())
     for _ in range(5):
         planned.clear()
-    assert declared(1.5) == []
-    assert declared(1.2) == declared_w
+    assert declared_by_hydro(planned, 1.5) == []
+    assert declared_by_hydro(planned, 1.2) == declared_w
+
+
+@pytest.mark.parametrize("is_sold", [False, True])
+@pytest.mark.parametrize(("share", "declared_w"), [(0, []), (1, [1_450_000, 1_500_000])])
+def test_a_gateway_declares_the_lower_power_of_a_responder_and_takes_it_back(town, study, is_sold, share, declared_w):
+    """In the first hour, 1.45 of its 1.5 MW cover the position and the reserve of hydro."""
+    shares = (("unit-hydro", (share,) * len(TIMES)),)
+    town.set_plan(replace(study.plan, shares=shares, priced=study.plan.priced if is_sold else None))
+    with town.view() as view:
+        DayAhead.of(view).records.put(RULES_KEY + study.plan.day.encode(), PlanRules(10).encode())
+    assert declared_by_hydro(town, 1.5, 1.45, 1.5) == declared_w

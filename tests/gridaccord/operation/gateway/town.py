@@ -7,7 +7,7 @@ import time
 from contextlib import nullcontext
 from dataclasses import replace
 
-from coordinator.day_ahead.books import INSTRUCTIONS_KEY, MODEL_KEY, PLAN_KEY, DayAhead, Instructions
+from coordinator.day_ahead.books import DERATE_KEY, INSTRUCTIONS_KEY, MODEL_KEY, PLAN_KEY, DayAhead, Instructions
 from coordinator.interval.chain.region import RegionIntervals, books
 from coordinator.interval.chain.region_records import Parameters, Position, Resource
 from coordinator.interval.statements.topics import Interval, Step, Topic
@@ -83,6 +83,11 @@ class Town:
 
     def instruct(self, day, *instructions):
         self._day_ahead.put(INSTRUCTIONS_KEY + day.encode(), Instructions(instructions).encode())
+
+    def declare(self, derate):
+        planned = DayAhead(self._day_ahead).plan_at(derate.start_s)
+        key = planned.day.encode() + derate.start_s.to_bytes(8) + planned.names.index(derate.resource).to_bytes(4)
+        self._day_ahead.put(DERATE_KEY + key, derate.available_w.to_bytes(8))
 
     def start(self, devices, store=None):
         self._alerts = Alerts()

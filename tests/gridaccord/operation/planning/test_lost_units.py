@@ -2,12 +2,14 @@
 
 import pytest
 
+from coordinator.commitment.pricing.availability import Derate
+from coordinator.day_ahead.books import DERATES, Derates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord_base.errors import ConfigurationError
-from tests.gridaccord.operation.planning.support import FILES, M, hours, pilot, series, sold_mw
+from tests.gridaccord.operation.planning.support import FILES, M, at, hours, pilot, series, sold_mw
 from tests.support.run_records import read_run, verify
 
 pytestmark = pytest.mark.slow
@@ -93,3 +95,21 @@ def test_a_consortium_without_stated_shares_is_refused(tmp_path):
         pilot(tmp_path, files, security=SECURITY),
     ):
         pass
+
+
+@pytest.mark.parametrize("is_priced", [False, True])
+def test_real_time_counts_on_no_more_than_the_declared_power_of_a_responder(tmp_path, is_priced):
+    """With 0.8 of its 3 MW, hydro can replace only 0.8 MW of the engine. So the turbine serves the other 0.7 MW."""
+    town = {
+        "load-square": Curve(-1_500_000, ()),
+        "unit-engine": Curve(0, (Step(M, 20 * M),)),
+        "unit-turbine": Curve(0, (Step(2 * M, 200 * M),)),
+    }
+    with pilot(tmp_path, series([1.5] * 2) | TOWN, is_shared=True, security=SECURITY) as live:
+        live.plan(hours(0, 2), is_priced=is_priced)
+        live.send("upland", DERATES, Derates((Derate("unit-hydro", at(0), 800_000),)))
+        live.clear(0, upland={"unit-hydro": Curve(0, (Step(800_000, 50 * M),))}, town=town)
+        with live.view("town", "town") as view:
+            positions = RegionIntervals.of(view).positions(hours(0, 1))
+    assert positions["unit-turbine"].power_w == pytest.approx(700_000, abs=10)
+    assert [str(failure) for failure in verify(live.programs.home("upland")).failures] == []

@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.day_ahead.books import PLAN, RELEASE, DayAhead, Instruction, Release
+from coordinator.commitment.pricing.availability import Derate
+from coordinator.day_ahead.books import DERATE_KEY, DERATES, PLAN, RELEASE, DayAhead, Derates, Instruction, Release
+from coordinator.day_ahead.reserve import declared_w
 from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits
 from coordinator.interval.statements.schedules import Curve
@@ -122,3 +124,17 @@ def test_a_chain_takes_the_rest_of_a_day_only_with_the_same_models(tmp_path, mon
         calls = NodeCalls(live.programs.home("town"), "town")
         assert live.call("town", calls.send(PLAN, rest.encode())).code == code
         assert live.plan_at("town", 0).day == (hours(0, 4) if code else hours(0, 2))
+
+
+@pytest.mark.parametrize("first", [0, 2])
+def test_derates_outlast_a_new_plan_for_the_rest_of_a_day(tmp_path, first):
+    with pilot(tmp_path, CALM | {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\n"}) as live:
+        whole = live.plan(hours(0, 4), is_priced=False)[1].planned
+        live.send("town", DERATES, Derates((Derate("unit-engine", at(1), 7), Derate("unit-engine", at(3), 9))))
+        rest = replace(whole.until(at(4 - first)), day=hours(first, 4 - first), assets=whole.assets_from(at(first), ()))
+        live.send("town", PLAN, rest)
+        with live.view("town", "town") as view:
+            books = DayAhead.of(view)
+            declared = [declared_w(books, books.plan_at(at(hour)), at(hour)) for hour in range(4)]
+            assert len([*books.records.items(DERATE_KEY)]) == 2
+    assert declared == [{}, {"unit-engine": 7}, {}, {"unit-engine": 9}]
