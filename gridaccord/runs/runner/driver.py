@@ -90,7 +90,7 @@ class Run:
     derates: tuple[Derate, ...] = ()
     """The available power that the owners of all regions declare."""
     shares: tuple[PlannedShares, ...] = ()
-    """The shares in the pick-up of all regions, for the intervals that follow a later plan than the sold one."""
+    """The shares in the pick-up of all regions, for the intervals that differ from the sold plan."""
     is_new: bool = False
     """True if the folders of the nodes have just been created."""
 

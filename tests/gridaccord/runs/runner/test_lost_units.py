@@ -331,3 +331,18 @@ def test_a_derated_responder_with_a_plan_has_less_room(tmp_path):
     result = run(tmp_path, case, security=["unit-coal"], day_ahead=True)
     assert result.tables["pickup_shares"].column("max_mw").to_pylist() == pytest.approx([400, 70])
     assert "up to 30 MW would be missing" in raised("missing-pickup", result.diagnostics)
+
+
+def test_a_responder_that_misses_a_varying_forecast_has_less_room(tmp_path):
+    """Gas expects 300 of its 400 MW, so its error is no outage, and brings no new plan. It has 70 MW for coal's 100."""
+    case = CITY | hours(2, ("demand:south,available:gas", "400,300"))
+    case["actual"] = "time,available:gas\n2030-01-01T00:00Z,300\n2030-01-01T01:00Z,70"
+    case["units"] = (
+        "id,bus,min_mw,max_mw,pickup_share,ramp_mw_per_h\nhydro,north,0,900,0,\ncoal,south,0,200,0,\ngas,south,0,400,1,30"
+    )
+    keys = {"security": ["unit-coal"], "day_ahead": True}
+    result = run(tmp_path, case, **keys)
+    studied = ga.Study(tmp_path / "case", **SMALL, **keys).simulate()
+    assert result.tables["pickup_shares"].column("max_mw").to_pylist() == pytest.approx([300, 70])
+    for diagnostics in (result.diagnostics, studied.diagnostics):
+        assert "up to 30 MW would be missing" in raised("missing-pickup", diagnostics)
