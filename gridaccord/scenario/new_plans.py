@@ -82,7 +82,8 @@ def _with_rest(day: PlannedDay, rest: PlannedDay) -> PlannedDay:
         for region, own in day.stage.planned.items()
     }
     prices = {site: (*day.stage.prices.get(site, ())[:passed], *later) for site, later in rest.stage.prices.items()}
-    stage = replace(day.stage, planned=planned, prices=prices)
+    shares = (*day.stage.shares[:passed], *rest.stage.shares)
+    stage = replace(day.stage, planned=planned, prices=prices, shares=shares)
     return replace(day, inputs=inputs, stage=stage).with_shared_uplift()
 
 

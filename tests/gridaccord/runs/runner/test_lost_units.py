@@ -346,3 +346,14 @@ def test_a_responder_that_misses_a_varying_forecast_has_less_room(tmp_path):
     assert result.tables["pickup_shares"].column("max_mw").to_pylist() == pytest.approx([300, 70])
     for diagnostics in (result.diagnostics, studied.diagnostics):
         assert "up to 30 MW would be missing" in raised("missing-pickup", diagnostics)
+
+
+def test_a_new_plan_without_prices_brings_new_shares(tmp_path):
+    """Hydro replaces coal over two lines. One line brings only 70 MW more, so gas starts and picks up the rest."""
+    case = CITY | hours(2, ("demand:south", 500))
+    case["branches"] += "\nsecond,north,south,0,0.1,300,360"
+    case["units"] = "id,bus,min_mw,max_mw\nhydro,north,0,900\ncoal,south,0,200\ngas,south,10,400"
+    case["cost_polynomials"] = CITY["cost_polynomials"].replace("coal,0,20", "coal,0,5")
+    faults = [{"kind": "line_outage", "region": "coast", "line": "second", "interval": 1}]
+    result = run(tmp_path, case, security=["unit-coal"], commitment=True, faults=faults)
+    assert result.dispatch[UNITS].to_numpy().ravel() == pytest.approx([300, 200, 0, 290, 200, 10], abs=1e-3)
