@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -14,7 +14,7 @@ from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.positions import RoomPrice
-from coordinator.interval.statements.schedules import Curve, Scheduled, ScheduledLosses
+from coordinator.interval.statements.schedules import Curve, FeederRoom, Scheduled, ScheduledLosses
 from coordinator.interval.statements.shipments import within_int64
 from coordinator.interval.statements.voltages import FeederVoltages, PricedRow, ScheduledVoltages
 from coordinator.market.clearing import Clearing
@@ -114,25 +114,28 @@ def room_rents_exact(
     return rents
 
 
-def feeder_room_exact(
+def feeder_room_cost(
     prices: Sequence[RoomPrice],
     responders: Sequence[Responder],
     sold: SoldPower | None,
     rows: Sequence[Scheduled],
-    offering: Container[str],
-) -> int:
+    offers: Mapping[str, Curve],
+    duration_s: int,
+) -> FeederRoom:
     """Return what a region pays for the room for the losses of feeders, beyond what the prices at terminals collect.
 
     cost = day-ahead cost + real-time payment - shadow price * (power - position)
 
-    A responder that is neither `offering` power nor scheduled forfeits its day-ahead payment.
+    A responder that is neither offering power nor scheduled forfeits its day-ahead payment.
     """
+    offering = {name for name, curve in offers.items() if curve.highest_w}
     power_w = {terminal_site(row.resource): row.power_w for row in rows if row.power_w or row.resource in offering}
     position_w = dict(sold.site_w) if sold else {}
     own = [room for room in prices if room.is_for_feeders]
     collected = sum(room.price * (power_w.get(room.terminal, 0) - position_w.get(room.terminal, 0)) for room in own)
     day_ahead = sum(cost for terminal, cost in sold.feeder_room if terminal in power_w) if sold else 0
-    return (day_ahead << PRICE_BITS) + room_rents_exact(own, responders, sold).total() - collected
+    cost_exact = (day_ahead << PRICE_BITS) + room_rents_exact(own, responders, sold).total() - collected
+    return FeederRoom(within_int64(amount_micro(cost_exact, duration_s, PRICE_BITS)))
 
 
 def with_room(rows: Sequence[Scheduled], rents_exact: Mapping[str, int], duration_s: int) -> tuple[Scheduled, ...]:

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
@@ -19,7 +18,7 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.border_losses import kept_tie_flows_w, with_border_losses
 from coordinator.interval.party.dispatch import (
-    feeder_room_exact,
+    feeder_room_cost,
     known_prices,
     offered,
     priced,
@@ -48,8 +47,7 @@ from coordinator.interval.statements.decisions import (
 )
 from coordinator.interval.statements.positions import SoldPositions
 from coordinator.interval.statements.responders import PlannedShare, responders_of
-from coordinator.interval.statements.schedules import Curve, FeederRoom, Schedule, ScheduledLosses
-from coordinator.interval.statements.shipments import within_int64
+from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
 from coordinator.market.clearing import Clearing
@@ -401,9 +399,8 @@ class RegionParty:
         rows = with_room(scheduled(self._offered, clearing), rents_exact, decision.interval.duration_s)
         feeder_room = None
         if transfer.has_feeder_room or (sold and sold.feeder_room):
-            offering = {name for name, curve in self._offers.items() if curve.highest_w}
-            cost_exact = feeder_room_exact(transfer.room, self._responders, sold, rows, offering)
-            feeder_room = FeederRoom(within_int64(amount_micro(cost_exact, decision.interval.duration_s, PRICE_BITS)))
+            duration_s = decision.interval.duration_s
+            feeder_room = feeder_room_cost(transfer.room, self._responders, sold, rows, self._offers, duration_s)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)

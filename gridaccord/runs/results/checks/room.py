@@ -42,7 +42,7 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
         due_micro: dict[str, float] = {}
         allowed_micro = 4.0
         schedule = region.schedules[interval].schedule
-        for_feeders_micro = 0.0 if region.schedules[interval].is_alone else _sold_feeder_room_micro(region, interval)
+        for_feeders_micro = _sold_feeder_room_micro(region, interval)
         if outcome is not None and outcome.outages.is_priced_room.any():
             sold, flow_w = _as_sold(region, interval, outcome)
             limits = [*_priced_room(outcome, number, flow_w)]
@@ -114,7 +114,7 @@ def _sold_feeder_room_micro(region: RegionHistory, interval: Interval) -> float:
         if (priced := day.planned.priced) and span.start_s <= interval.start_s < span.end_s:
             costs = feeder_room_costs(priced, (interval.start_s - span.start_s) // priced.duration_s)
             if costs and _settled_plan(region, interval) is day.planned:
-                offers = region.offers[interval]
+                offers = region.offers.get(interval, {})
                 rows = region.schedules[interval].schedule.rows
                 running = (row.resource for row in rows if row.power_w or offers[row.resource].highest_w)
                 cost += sum(costs.get(terminal_site(name), 0) for name in running)

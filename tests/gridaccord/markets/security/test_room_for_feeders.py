@@ -5,6 +5,7 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.markets.support.unit_outages import STAGES
+from tests.support.run_records import read_run
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 KEYS = {
@@ -103,3 +104,19 @@ def test_demand_pays_for_the_room_that_a_derated_responder_still_holds(tmp_path)
         "actual": hours("available:hydro", 450, 20),
     }
     assert_shared(on_both(tmp_path, tables, day_ahead=True), 1200 + 2500 * 20)
+
+
+def test_the_demand_of_a_region_that_clears_alone_pays_for_the_sold_room(tmp_path, monkeypatch):
+    """The only region has sold room for 40 MW at 30 in both hours, and pays its positions without the hub too."""
+    tables = LANE | {"buses": LANE["buses"].replace("hills", "coast"), "series": hours("demand:south", 600, 600)}
+    monkeypatch.setattr(
+        "coordinator.interval.party.region_duty.sits_out", lambda _, here, gate: gate.start_s == here.parameters.opens_s
+    )
+    study = ga.Study(written(tmp_path / "case", tables), **KEYS, day_ahead=True)
+    run = study.run(output=tmp_path / "run", in_process=True)
+    # The hub has never begun the first hour, so only the region's own ledger has its money.
+    assert [failure.check for failure in run.verification.failures] == ["complete"]
+    (region,) = read_run(tmp_path / "run").regions
+    assert [found.is_alone for found in region.schedules.values()] == [True, False]
+    charges = [-region.loss_refunds_micro.get(interval, 0) / 1e6 for interval in region.schedules]
+    assert charges == pytest.approx([1200, 1200], abs=0.1)
