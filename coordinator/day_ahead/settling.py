@@ -24,6 +24,7 @@ from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.day_ahead.reserve import declared_w, offered_ranges
 from coordinator.day_ahead.reserve_charges import ReserveCharges
+from coordinator.day_ahead.shares import awarded_shares
 from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.books import REFUNDS_KEY, SOLD_POWER_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
@@ -120,7 +121,8 @@ def note_sold_power(region: RegionIntervals, planned: DayPlan, gate: Interval) -
     if planned.sharing and planned.sharing.losses:
         region.records.put(SOLD_LOSSES_KEY, SoldInterval(gate, planned.sharing.losses.only(number), digest).encode())
     if Rule.PICKUP.applies(region.context.view):
-        power = SoldPower.of(planned.assets, planned.plan, planned.priced, planned.sharing, number)
+        shares = awarded_shares(planned, number)
+        power = SoldPower.of(planned.assets, planned.plan, planned.priced, planned.sharing, shares, number)
         region.records.put(SOLD_POWER_KEY, SoldPositions(gate, power, digest).encode())
 
 

@@ -89,11 +89,15 @@ def _derated(unit: PlannedShare, most_w: int | None) -> PlannedShare:
     return replace(unit, available_w=(min(lowest_w, most_w), min(highest_w, most_w)))
 
 
+def awarded_shares(planned: DayPlan, number: int) -> dict[str, int]:
+    """Return the shares of a plan in one of its intervals, by terminal."""
+    return {terminal_site(name): shares[number] for name, shares in planned.shares}
+
+
 def sold_responders(terminals: Iterable[Terminal], planned: DayPlan, number: int) -> tuple[Responder, ...]:
     """Return the responders with which the day-ahead market has cleared an interval: the running units, and bids."""
-    awarded = {terminal_site(name): shares[number] for name, shares in planned.shares}
     ranges_w = sold_ranges_w(planned.assets, planned.plan, planned.models.bids, number)
-    return running_responders(shares_in_force(terminals, awarded), ranges_w, {})
+    return running_responders(shares_in_force(terminals, awarded_shares(planned, number)), ranges_w, {})
 
 
 def note_shares(context: Context, planned: DayPlan, gate: Interval) -> None:

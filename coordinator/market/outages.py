@@ -11,7 +11,7 @@ Several lines can fail together, and each then has a factor. A unit or a link fa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from copy import copy
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
@@ -39,7 +39,7 @@ from topology.dc import (
 )
 from topology.grid import AFTER_OUTAGE
 from topology.lost_infeed import Graph, LostInfeed, lost_infeeds
-from topology.pickup import NO_SHARES
+from topology.pickup import NO_SHARES, Responder, Shares
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
 from topology.screening.wanted import Wanted
 
@@ -233,8 +233,9 @@ class OutageLimits(Limits):
         results = limit_results(lambda row: self.name(row, network), *outcome)
         for place, row in enumerate(np.flatnonzero(plain.shadow_price | plain.violation_w).tolist()):
             if results[place].kind == ROOM:
-                factors = zip((self.line[row], *self.failing(row)), (_WHOLE, *self.factors_of(row)), strict=True)
-                terms = ((network.branch_ids[line], factor / _WHOLE) for line, factor in factors if factor)
+                lines = dict.fromkeys((self.line.item(row), *self.failing(row)))
+                factors = zip(lines, (_WHOLE, *self.factors_of(row)), strict=False)
+                terms = ((network.branch_ids[line], factor / _WHOLE) for line, factor in factors)
                 results[place] = results[place]._replace(terms=tuple(terms))
         return results
 
@@ -611,6 +612,12 @@ class OutageFactors:
                 found.append((rows, np.full_like(rows, len(flow_w) + joint), moved_w[rows]))
         line, outage, moved_w = map(np.concatenate, zip(*found, strict=True))
         return line, outage, flow_w[line] + moved_w
+
+
+def with_factors_of_shares(limits: OutageLimits, network: DcNetwork, shares: Mapping[str, int]) -> OutageLimits:
+    """Return the limits with the factors that other shares give them. These are by terminal."""
+    responders = tuple(Responder(terminal, share, 0, UNLIMITED_W) for terminal, share in shares.items())
+    return OutageFactors.of(network.with_shares(Shares(responders))).with_true_factors(limits)
 
 
 def public_name(network: DcNetwork, limits: Limits | None, row: int) -> str:

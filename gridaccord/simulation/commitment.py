@@ -25,6 +25,7 @@ from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.limits import LimitResult
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.day_ahead.tie_losses import sold_losses_by_owner
@@ -67,6 +68,8 @@ class Sold(NamedTuple):
     sales: Sales | None = None
     flow_w: FloatArray | None = None
     """The sold flow on each branch, if the room of a responder has a price in real time."""
+    room: Sequence[LimitResult] = ()
+    """The limits on that room, with the factors of the day-ahead shares."""
 
     @property
     def payment(self) -> FloatArray:
@@ -531,14 +534,17 @@ class DayAccounts:
         room_rents: list[tuple[str, int]] = []
         stated_w: list[tuple[str, int]] = []
         feeder_room = Counter[str]()
+        awarded: list[tuple[str, int]] = []
+        shares = day.stage.shares[period] if day.stage.shares else {}
         for region, priced in day.priced.items():
             planned = day.stage.planned[region]
-            own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, period)
+            own = SoldPower.of(day.inputs[region].assets, planned.plan, priced, planned.sharing, shares, period)
             site_w.update(dict(own.site_w))
             highest_w += own.highest_w
             room_rents += own.room_rents
             stated_w += own.stated_w
             feeder_room.update(dict(own.feeder_room))
+            awarded += own.awarded
         return replace(
             own,
             site_w=tuple(site_w.items()),
@@ -546,6 +552,7 @@ class DayAccounts:
             room_rents=tuple(room_rents),
             stated_w=tuple(stated_w),
             feeder_room=tuple(feeder_room.items()),
+            awarded=tuple(awarded),
         )
 
     def _sold_losses(self, day: PlannedDay, timed: MarketInterval) -> dict[str, SoldLosses]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -11,8 +12,10 @@ from coordinator.commitment.pricing.result import Border
 from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.interval.statements.positions import for_flows
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
-from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
+from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from coordinator.market.outages import OutageLimits, with_factors_of_shares
 from coordinator.market.sites import injection_at_buses
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
@@ -168,7 +171,8 @@ class Transfers:
         if sales is None or sales.flows is None:
             return [0.0] * len(self._resources.regions)
         crossings = [*self._crossings(sales.flows, cleared, cleared.lmp)]
-        room_per_h = self._for_room_per_h(cleared, sold.flow_w)
+        as_sold = cleared if sold.flow_w is None else replace(cleared, room=sold.room)
+        room_per_h = self._for_room_per_h(as_sold, sold.flow_w)
         room = zip(self._resources.regions, room_per_h.tolist(), strict=True)
         due = for_flows(sales, crossings, SECONDS_PER_HOUR, {name: round(per_h * MICRO) for name, per_h in room})
         amounts = {name: own.amount / MICRO for name, own in due.items()}
@@ -231,6 +235,24 @@ def sold_flows_w(sold: SoldPower, network: DcNetwork) -> FloatArray:
     for terminal, line in network.stated_lines.items():
         flow_w[line] = stated_w.get(terminal, 0)
     return flow_w
+
+
+def sold_room(sold: SoldPower, cleared: Dispatch) -> Sequence[LimitResult]:
+    """Return the limits on room, with the factors that the shares of the day-ahead market gave them."""
+    network = cleared.solved_network
+    shares = sold.shares_at(network.terminals)
+    if shares == {responder.terminal: responder.share for responder in network.shares.responders}:
+        return cleared.room
+    lines = ([network.branch_ids.index(branch) for branch, _ in limit.terms] for limit in cleared.room)
+    # A joint outage of a single branch repeats that branch.
+    rows = OutageLimits.of_rows([(line, failing * (1 + (len(failing) == 1)), ()) for line, *failing in lines])
+    rows = with_factors_of_shares(rows, network, shares)
+    limits = []
+    for row, limit in enumerate(cleared.room):
+        own, *failing = limit.terms
+        factors = (factor / (1 << FACTOR_BITS) for factor in rows.factors_of(row))
+        limits.append(limit._replace(terms=(own, *zip((branch for branch, _ in failing), factors, strict=False))))
+    return limits
 
 
 def _at_mean_prices(crossings: Iterable[Crossing]) -> Counter[str]:

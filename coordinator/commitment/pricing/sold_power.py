@@ -1,7 +1,7 @@
 """The power that an interval's positions have sold, against which real time settles the room of responders.
 
-A day ahead, a responder has sold its position, and the room for what it would pick up at the sold flows. As with
-reserve in a two-settlement market, real time pays only for the deviation:
+A day ahead, a responder has sold its position, and the room for what it would pick up with the shares and flows
+of that market. As with reserve in a two-settlement market, real time pays only for the deviation:
 
     payment = shadow price of room * (highest power - position - sold room)
 
@@ -12,7 +12,7 @@ without any power forfeits just that, so no owner gains by overstating an outage
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from coordinator.commitment.model import Assets, Plan
@@ -21,8 +21,8 @@ from coordinator.commitment.pricing.settlement import day_ahead_room_rents, feed
 from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.ledger.formats.codec import Int64, Int128, Record
 from coordinator.market.fixed_point import PRICE_BITS
-from topology.grid import terminal_site
-from topology.pickup import PowerRange
+from topology.grid import TERMINAL, Terminal, terminal_site
+from topology.pickup import PowerRange, shares_in_force
 
 _ByName = tuple[tuple[str, Int64], ...]
 
@@ -42,7 +42,8 @@ class SoldPower(Record):
 
     `angles` are those of the `Border`. `room_rents` has what the room above each position has earned, in W times
     micro-units per MWh. `stated_w` has the losses in bidding feeders, as the plan has secured them.
-    `feeder_room` has the `feeder_room_costs` of these.
+    `feeder_room` has the `feeder_room_costs` of these. `awarded` has each terminal that could pick up, with the share
+    that the plan has awarded it, or 0.
     """
 
     site_w: _ByName
@@ -52,10 +53,13 @@ class SoldPower(Record):
     room_rents: tuple[tuple[str, Int128], ...] = ()
     stated_w: _ByName = ()
     feeder_room: tuple[tuple[str, Int128], ...] = ()
+    awarded: _ByName = ()
 
     @staticmethod
-    def of(assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, number: int) -> SoldPower:
-        """Return the power of a region's result."""
+    def of(
+        assets: Assets, plan: Plan, priced: Priced, sharing: Sharing | None, shares: Mapping[str, int], number: int
+    ) -> SoldPower:
+        """Return the power of a region's result. `shares` are those of its plan in this interval, by terminal."""
         site_w = Counter[str]()
         for position in priced.positions:
             site_w[position.site] += position.power_w[number]
@@ -71,9 +75,20 @@ class SoldPower(Record):
         _, room_rents = day_ahead_room_rents(priced, number, terms.room_rows(number))
         stated_w = tuple((name, lost_w[number]) for name, lost_w in sharing.stated_losses_w) if sharing else ()
         feeder_room = tuple(feeder_room_costs(priced, number).items())
+        # A bid that nobody has registered has no name, but it has picked up all the same.
+        for bid, position in zip(reversed(priced.book.bids), reversed(priced.positions), strict=False):
+            if not bid.name and position.site.endswith(TERMINAL):
+                ranges_w[position.site] = bid.output(number).min_w, bid.output(number).max_w
+        able = (site for site, (least_w, most_w) in ranges_w.items() if site in site_w and least_w < most_w)
+        awarded = tuple((site, shares.get(site, 0)) for site in able)
         return SoldPower(
-            tuple(site_w.items()), link_w, highest_w, angles, tuple(room_rents.items()), stated_w, feeder_room
+            tuple(site_w.items()), link_w, highest_w, angles, tuple(room_rents.items()), stated_w, feeder_room, awarded
         )
+
+    def shares_at(self, terminals: Iterable[Terminal]) -> dict[str, int]:
+        """Return the share of each responder of the day-ahead market among these terminals."""
+        awarded = dict(self.awarded)
+        return {site: share for site, share in shares_in_force(terminals, awarded).items() if share and site in awarded}
 
     def injections_w(self, link_ends: Iterable[tuple[str, str, int]]) -> Counter[str]:
         """Return the injection at each site. Each end of a link has its id, its bus, and 1 if it delivers, else -1."""
@@ -86,7 +101,7 @@ class SoldPower(Record):
     def with_room_w(self, terminal: str, pickup_w: int) -> int:
         """Return a responder's position plus its sold room, if it would pick up this much at the sold flows.
 
-        It has sold no room beyond its highest power, even if room was missing, or if its share has grown since.
+        It has sold no room beyond its highest power, even if room was missing.
         """
         return min(dict(self.site_w).get(terminal, 0) + pickup_w, dict(self.highest_w).get(terminal, 0))
 

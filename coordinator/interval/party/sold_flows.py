@@ -58,11 +58,11 @@ def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) ->
     injection_w = injection_at_buses(network, integers(site_w[site] for site in network.site_ids))
     angle_at = dict(sold.angles)
     angle = integers(angle_at.get(network.bus_ids[bus], 0) for bus in region.boundary)
-    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS), dict(sold.stated_w))
+    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS), dict(sold.stated_w), sold.shares_at(network.terminals))
 
 
 def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:
-    """Return the outcome with the day-ahead flows on failing lines. One that nobody has stated counts as unchanged."""
+    """Return the outcome with the day-ahead shares, and flows on failing lines. What nobody has stated is unchanged."""
     flow_w = outcome.gate_flow_w.copy()
     for gate, sold_w in outcome.sold_flow_w:
         flow_w[gate] = sold_w
@@ -70,7 +70,7 @@ def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:
     for gate in outcome.outages.failing_for_room if sold else ():
         if outcome.flowgates[gate].owner == TIE:
             flow_w[gate] = tie_flow_w.get(outcome.flowgates[gate].branch, 0)
-    return replace(outcome, gate_flow_w=flow_w)
+    return replace(outcome.at_sold_shares, gate_flow_w=flow_w)
 
 
 def room_prices(as_sold: PublicOutcome, region: int) -> Iterator[RoomPrice]:

@@ -87,7 +87,7 @@ class SoldPositions(Record):
 
 @dataclass(frozen=True, slots=True)
 class RoomPrice(Record):
-    """The shadow price of a responder's room after one outage, and what it would pick up at the day-ahead flows.
+    """The shadow price of a responder's room after one outage, and its pick-up at the day-ahead shares and flows.
 
     The room `is_for_feeders` if that outage is the stated loss of a bidding feeder.
     """

@@ -42,7 +42,7 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
-from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
+from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine, with_change
 from coordinator.market.coupling.rows.kept_outages import MOST_CUTS
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, lines_digest, parse_interval
@@ -376,7 +376,8 @@ class Hub:
         gap = self._outage_gap(outages) + self._sum_gap(parsed, outcome)
         certificate = PublicCertificate(public, self._rules, self._problem, announced, outcome, gap)
         agreement = replace(certificate.agreement(parsed), published_steps=sum(kept.count for kept in self._published))
-        outcome = replace(outcome, sold_flow_w=tuple(self._sold_flows_w(parsed, outages)))
+        sold_flow_w = tuple(self._sold_flows_w(parsed, outages))
+        outcome = replace(outcome, sold_flow_w=sold_flow_w, sold_outages=self._sold_outages(parsed))
         opening = self._activate(parsed, self._ties_beyond(WATCH_MARGIN))
         if (directions := self._directions.following(announced.link_w)) is not None:
             self._directions = directions
@@ -424,6 +425,17 @@ class Hub:
                 is_valid = len(gates) == len(vote.sold_flow_w) and max(map(abs, vote.sold_flow_w)) < POWER_LIMIT_W
                 expect(is_valid, region, "it needs a day-ahead flow for each of its outages that gives room a price")
                 yield from zip(gates, vote.sold_flow_w, strict=True)
+
+    def _sold_outages(self, votes: Sequence[pb.IntervalVote]) -> OutageLimits | None:
+        """Return the limits with the factors of the day-ahead shares, unless all regions still have these."""
+        shares = self._rows.shares
+        for region, vote in enumerate(votes):
+            if vote.HasField("sold_share_change"):
+                shares = with_change(shares, vote.sold_share_change, region)
+        if shares is self._rows.shares:
+            return None
+        announced = self._announced
+        return self._rows.with_sold_shares(shares).priced_outages(announced.shadow_price, announced.violation_w)
 
     def _outage_gap(self, outages: OutageLimits) -> int:
         """Check the limits after outages at the announced flows. Each region checks that these are its true flows."""

@@ -7,6 +7,7 @@ next, and the hub renews its factors in integers. `coordinator.market.pickup` ha
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import add
 from typing import NamedTuple
 
 import numpy as np
@@ -117,6 +118,19 @@ def joined_shares(
         islands = range(public.component_count)
         joined.island_fine.extend(exact_sum(everywhere[public.impedance.component == island]) for island in islands)
     return joined
+
+
+def with_change(shares: pb.Shares, change: pb.Shares, region: int) -> pb.Shares:
+    """Return the flows and sums of all shares, after a region's change of its own. Raises ProtocolError."""
+    stated_fine = integers([*change.flow_fine, *change.island_fine], region)
+    fits = (len(change.flow_fine), len(change.island_fine)) == (len(shares.flow_fine), len(shares.island_fine))
+    is_valid = fits and largest(stated_fine) < _SHARE_LIMIT_FINE
+    expect(is_valid, region, "its day-ahead shares need a number within range for each flowgate and each island")
+    flows_fine = map(add, shares.flow_fine, change.flow_fine)
+    sums_fine = map(add, shares.island_fine, change.island_fine)
+    # Shares are whole numbers, so less than half of one is a rounding error in an island without any.
+    totals_fine = (total * (2 * total >= 1 << FINE_BITS) for total in sums_fine)
+    return pb.Shares(flow_fine=flows_fine, island_fine=totals_fine)
 
 
 def _check_shares(

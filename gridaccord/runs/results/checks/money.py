@@ -152,7 +152,8 @@ class MoneyChecks(RegionMoneyChecks):
                     gates = agreement.outcome.flowgates
                     sold_w = {gates[gate].branch: flow_w for gate, flow_w in agreement.outcome.sold_flow_w}
                     sold_w |= dict.fromkeys(public.interconnection.tie_ids, 0) | dict(sold[number].tie_flows_w)
-                    room = room_transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s, sold_w)
+                    as_sold = agreement.outcome.at_sold_shares
+                    room = room_transfers_micro(public, as_sold, ended.ties_out, interval.duration_s, sold_w)
                     more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back, room)
                     due |= {name: regions[name] + amount for name, amount in more.items()}
                 else:

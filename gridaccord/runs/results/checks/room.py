@@ -6,13 +6,18 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+import numpy as np
+
 from coordinator.commitment.pricing.settlement import feeder_room_costs
 from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.shares import awarded_shares
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import TIE
+from coordinator.market.coupling.session import outage_limits
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
+from coordinator.market.outages import with_factors_of_shares
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.region_history import RegionHistory
@@ -21,6 +26,7 @@ from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
 _ROUNDING_W = 4
+_FACTOR_MISS = 2**FACTOR_BITS * 1e-6
 
 
 class _Limit(NamedTuple):
@@ -38,6 +44,8 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
     highest_w = {one.terminal: one.highest_w for one in record.outcomes[interval].shares.responders}
     outcome = ended.agreement.outcome if ended.agreement else None
     mwh_per_w = interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
+    if outcome is not None and outcome.outages.failing_for_room:
+        yield from _false_shares(record, ended, outcome)
     for number, region in enumerate(record.regions):
         due_micro: dict[str, float] = {}
         allowed_micro = 4.0
@@ -45,7 +53,7 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
         for_feeders_micro = _sold_feeder_room_micro(region, interval)
         if outcome is not None and outcome.outages.is_priced_room.any():
             sold, flow_w = _as_sold(region, interval, outcome)
-            limits = [*_priced_room(outcome, number, flow_w)]
+            limits = [*_priced_room(outcome.at_sold_shares, number, flow_w)]
             due_micro = {terminal: rent * mwh_per_w for terminal, rent in _rents(limits, highest_w, sold).items()}
             if sold is not None:
                 allowed_micro += _ROUNDING_W * sum(limit.price for limit in limits) * mwh_per_w
@@ -96,14 +104,19 @@ def _most_charge(sold: SoldPower, terminal: str, highest_w: int, price: float) -
     return price * (kept_w - highest_w) + lost_part * max(dict(sold.room_rents).get(terminal, 0), 0)
 
 
+def _sold_plan(region: RegionHistory, interval: Interval) -> DayPlan | None:
+    for span, day in region.day_ahead.days.items():
+        if span.start_s <= interval.start_s < span.end_s and day.planned.priced and not day.planned.expects_trade:
+            return day.planned
+    return None
+
+
 def _settled_plan(region: RegionHistory, interval: Interval) -> DayPlan | None:
     transferred = region.schedules[interval].schedule.for_positions
-    for span, day in region.day_ahead.days.items():
-        planned = day.planned
-        if span.start_s <= interval.start_s < span.end_s and planned.priced and not planned.expects_trade:
-            terms = planned.priced.terms
-            if len(terms.regions) == 1 or (transferred and transferred.digest == terms.digest):
-                return planned
+    if (planned := _sold_plan(region, interval)) and planned.priced:
+        terms = planned.priced.terms
+        if len(terms.regions) == 1 or (transferred and transferred.digest == terms.digest):
+            return planned
     return None
 
 
@@ -131,7 +144,38 @@ def _as_sold(region: RegionHistory, interval: Interval, outcome: PublicOutcome) 
     for place, gate in enumerate(outcome.flowgates if priced.terms.borders else ()):
         if gate.owner == TIE:
             flow_w[place] = dict(priced.terms.borders[number].tie_flows_w).get(gate.branch, 0)
-    return SoldPower.of(planned.assets, planned.plan, priced, planned.sharing, number), flow_w
+    return _sold_power(planned, interval), flow_w
+
+
+def _sold_power(planned: DayPlan, interval: Interval) -> SoldPower:
+    assert planned.priced is not None, "the day was sold"
+    number = (interval.start_s - planned.day.start_s) // planned.priced.duration_s
+    shares = awarded_shares(planned, number)
+    return SoldPower.of(planned.assets, planned.plan, planned.priced, planned.sharing, shares, number)
+
+
+def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcome) -> Iterator[tuple[str, str]]:
+    """The sold room follows the day-ahead shares of all coupled regions. Those without positions keep their present."""
+    interval = ended.interval
+    present = {responder.terminal: responder.share for responder in record.outcomes[interval].shares.responders}
+    grid = record.at(ended, as_coupled=True).study.grid
+    shares = dict(present)
+    for number, (region, own) in enumerate(zip(record.regions, grid.regions, strict=True)):
+        if number not in ended.excluded and (planned := _sold_plan(region, interval)):
+            terminals = own.network.terminals
+            shares |= {terminal.id: 0 for terminal in terminals} | _sold_power(planned, interval).shares_at(terminals)
+    shares = {terminal: share for terminal, share in shares.items() if share}
+    if shares == present and outcome.sold_outages is None:
+        return
+    opened = grid.branches_of(ended.ties_out)
+    network = grid.network.without_branches(opened)
+    stated = outage_limits(grid.network, outcome.at_sold_shares)
+    stated = stated[stated.is_priced_room & ~stated.is_kept]
+    stated = stated.on_lines(np.delete(np.arange(grid.network.branch_count), opened))
+    true = with_factors_of_shares(stated, network, shares)
+    for row, line in enumerate(stated.line.tolist()):
+        if not np.allclose(stated.factors_of(row), true.factors_of(row), rtol=0, atol=_FACTOR_MISS):
+            yield network.branch_ids[line].removesuffix(TERMINAL), "its sold room does not follow the day-ahead shares"
 
 
 def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[_Limit]:

@@ -55,6 +55,19 @@ def test_the_sold_room_is_that_for_the_loss_of_the_plan(tmp_path):
     assert_shared(result, 30 * 20 + (30 * 40 - 30 * 20) + (30 * 20 + 30 * 20))
 
 
+def test_demand_pays_for_the_room_of_a_share_that_has_grown(tmp_path):
+    """Hydro has sold room for half the engine's 40 MW: free with 280 MW, then at 30. Without oil, it keeps all 40."""
+    tables = LANE | {
+        "units": LANE["units"] + "\noil,south,0,900,1",
+        "cost_polynomials": LANE["cost_polynomials"] + "\noil,0,90",
+        "series": hours("demand:south,available:oil", "300,900", "600,900"),
+        "actual": hours("demand:south,available:oil", "600,0", "600,0"),
+    }
+    result = on_both(tmp_path, tables, day_ahead=True)
+    assert result.profits["hydro"].tolist() == pytest.approx([30 * (450 - 280 - 20), 30 * 450], abs=0.1)
+    assert_shared(result, 30 * 20 + 30 * 40)
+
+
 def assert_shared(result, cost):
     assert result.totals["loss_refund"] == pytest.approx(-cost, abs=0.1)
     assert result.totals["congestion_rent"] == pytest.approx(0, abs=0.1)

@@ -3,6 +3,7 @@
 import pytest
 
 import gridaccord as ga
+from coordinator.market.coupling.region import RegionAgent
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.markets.support.unit_outages import CITY, RIGID, STAGES
 
@@ -184,3 +185,54 @@ def test_the_rent_of_room_counts_against_uplift(tmp_path, stage):
     units = {"units": TOWN["units"].replace("north,0,450", "north,10,450").replace("south,0,400", "south,0,100")}
     result = on_both(tmp_path, TOWN | costs | units, security="unit-coal", **{stage: True})
     assert result.totals["side_payments"] == pytest.approx(500, abs=0.1)
+
+
+WITH_OIL = TOWN | {
+    "units": TOWN["units"] + "\noil,south,0,900,1",
+    "cost_polynomials": TOWN["cost_polynomials"] + "\noil,0,90",
+}
+"""While idle oil is available, it replaces half of coal's 200 MW."""
+OIL_COLUMNS = "demand:south,available:oil"
+OIL_FAILS = {"series": hours(OIL_COLUMNS, "500,900"), "actual": hours(OIL_COLUMNS, "500,0")}
+BEHIND_A_SPUR = {
+    "buses": TOWN["buses"] + "\nmine,coast,0",
+    "branches": TOWN["branches"] + "\nspur,mine,south,0,0.1,3000,3000",
+    "units": WITH_OIL["units"].replace("coal,south,0,200,0", "coal,mine,0,200,0\nquarry,mine,0,50,5"),
+    "cost_polynomials": WITH_OIL["cost_polynomials"] + "\nquarry,0,95",
+}
+"""The share of the idle quarry is lost with coal."""
+
+
+@pytest.mark.heavy(keep=["two regions"])
+@pytest.mark.parametrize(
+    ("changes", "outage"),
+    [({}, "unit-coal"), ({"buses": ONE_REGION["buses"]}, "unit-coal"), (BEHIND_A_SPUR, "spur")],
+    ids=["two regions", "one region", "spur"],
+)
+def test_real_time_pays_for_the_room_of_a_share_that_has_grown(tmp_path, changes, outage):
+    """Hydro has sold 300 MW, and free room for 100 MW. Without oil, room costs 30, and hydro has 50 MW unsold.
+
+    Oil's room has earned nothing, so the operator of coal's region pays for the 100 MW that replace it.
+    """
+    result = on_both(tmp_path, WITH_OIL | OIL_FAILS | changes, security=outage, day_ahead=True)
+    assert result.profits.iloc[0][["hydro", "coal", "oil"]].tolist() == pytest.approx([30 * 50, 2000, 0], abs=0.1)
+    assert result.totals["operator_deficit"] == pytest.approx(2 * 30 * 100, abs=0.1)
+    assert result.regions["congestion_rent"]["coast"].tolist() == pytest.approx([-30 * 100] * 2, abs=0.1)
+
+
+def test_the_report_names_sold_room_that_follows_the_shares_of_real_time(tmp_path, monkeypatch):
+    monkeypatch.setattr(RegionAgent, "_sold_share_change", lambda *_: None)
+    study = ga.Study(written(tmp_path / "case", WITH_OIL | OIL_FAILS), **SMALL, security="unit-coal", day_ahead=True)
+    failures = study.run(output=tmp_path / "run", in_process=True).verification.failures
+    assert [(failure.element, failure.problem) for failure in failures] == [
+        ("unit-hydro", "its sold room does not follow the day-ahead shares")
+    ] * 2
+
+
+def test_a_share_that_has_shrunk_sells_no_room_twice(tmp_path):
+    """Hydro has sold all its 450 MW, as power or room. Oil then frees 100 MW, whose rent goes to the operator."""
+    tables = WITH_OIL | {"series": hours(OIL_COLUMNS, "600,0"), "actual": hours(OIL_COLUMNS, "600,900")}
+    result = on_both(tmp_path, tables, security="unit-coal", day_ahead=True)
+    assert result.dispatch["hydro"].tolist() == pytest.approx([350, 350], abs=0.01)
+    assert result.profits["hydro"].tolist() == pytest.approx([30 * 450] * 2, abs=0.1)
+    assert result.totals["congestion_rent"] == pytest.approx(2 * 30 * 100, abs=0.1)
