@@ -5,6 +5,7 @@ Some periods have no such clearing, and their market must clear the offers:
 - The fair rule must share power between equal steps at several sites.
 - A full line has no row, although the price rule could give it the shadow price of another limit.
 - A price is at the floor or the cap. Only the offers of the stores can tell the cause.
+- A limit has the violation price, so it may be exceeded.
 """
 
 from __future__ import annotations
@@ -68,6 +69,7 @@ def planned_clearing(period: Period, optimum: PeriodOptimum, rules: MarketRules)
     is_congested = highest_per_mwh >= _SAME_PER_MWH
     is_extreme = (
         max(optimum.lmp.max(), highest_per_mwh) > rules.price_cap_micro_per_mwh / MICRO - _NEAR_PER_MWH
+        or highest_per_mwh > rules.line_violation_micro_per_mwh / MICRO - _NEAR_PER_MWH
         or optimum.lmp.min() < rules.price_floor_micro_per_mwh / MICRO + _NEAR_PER_MWH
     )
     if not owners or is_extreme or _has_ties(period, optimum.lmp):
