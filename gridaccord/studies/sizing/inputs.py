@@ -182,7 +182,6 @@ def _check(scenario: Scenario, case: Case, expansion: Expansion) -> None:
             "several investment periods without `extendable`",
             "add that key, and make the candidates extendable in PyPSA",
         ),
-        ("line" in kinds and scenario.violation_price, "`violation_price` together with a candidate line", _LATER),
         (scenario.idle_stores and kinds & {"store", "energy"}, "`idle_stores` with a candidate store", "leave it out"),
         (has_quadratic_costs(case) and not scenario.segments, "quadratic costs", "cut them into steps with `segments`"),
     )

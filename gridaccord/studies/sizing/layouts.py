@@ -13,6 +13,7 @@ not secured. So if only candidates bypass a failing line, its rows **lapse** unl
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 from typing import NamedTuple
 
 import numpy as np
@@ -31,7 +32,8 @@ class SizedLine(NamedTuple):
     """A branch of a candidate. The case has it at the size `case_mw`, and `size` is the place of that variable.
 
     If the line need not be built, the variable `switch` is either 0 or `switch_on`. Otherwise `switch` is -1.
-    `ratings_mw` has the forward and the reverse rating in each interval.
+    `ratings_mw` has the forward and the reverse rating in each interval. A whole circuit has None, because its limits
+    are those of the case.
     """
 
     id: str
@@ -39,7 +41,7 @@ class SizedLine(NamedTuple):
     case_mw: float
     switch: int
     switch_on: float
-    ratings_mw: FloatArray
+    ratings_mw: FloatArray | None
 
 
 class LimitTable(NamedTuple):
@@ -57,6 +59,7 @@ class Layout:
     """The `periods` whose networks differ only in their limits. `circuits` has the branches that need not be built.
 
     `outages` has the failing branches of each state that some plan secures. The first state is the intact grid.
+    The lines that are `held_by_angle` have a second limit, which does not grow with their size.
     """
 
     def __init__(
@@ -75,11 +78,16 @@ class Layout:
         normal_mw = _room_mw([(one.flow_max_w, one.flow_min_w) for one in networks])
         self._intact = self._intact_table(networks, normal_mw)
         self._largest_mw = [normal_mw.max(axis=1)]
+        self.is_tighter = np.zeros((network.branch_count, len(periods)), np.bool_)
+        """By branch and period: whether the emergency limits allow less than the normal ones."""
+        self.firm_parts = cache(self._firm_parts)
+        self.detours_mw = cache(self._detours_mw)
         if network.security is not None:
             self.outages += secured_outages(network)
             securities = filter(None, (one.security for one in networks))
             emergency_mw = _room_mw([(one.flow_max_w, one.flow_min_w) for one in securities])
             self._emergency = self._branch_table(emergency_mw)
+            self.is_tighter |= (emergency_mw < normal_mw).reshape(2, *self.is_tighter.shape).any(axis=0)
             # If the failing circuit is not built, the flows are those of the intact grid.
             self._largest_mw.append(np.maximum(normal_mw, emergency_mw).max(axis=1))
 
@@ -91,19 +99,19 @@ class Layout:
         room = self.limits(state).room
         return np.asarray(np.maximum(room[self.circuits], room[self.circuits + self.network.branch_count]))
 
-    def firm_parts(self, state: int) -> IntArray:
+    def _firm_parts(self, state: int) -> IntArray:
         """Return for both ends of each branch the number of its part, in the grid without any circuit."""
         ends = np.array([self.network.from_bus, self.network.to_bus])
         near, far = np.delete(ends, np.append(self.circuits, self.outages[state]), axis=1)
         return np.asarray(component_labels(near, far, self.network.bus_count)[ends])
 
-    def detours_mw(self, state: int) -> FloatArray:
+    def _detours_mw(self, state: int, *, keeps_limits: bool = True) -> FloatArray:
         """Return the most that each circuit would carry at the angles of a grid that lacks it."""
         network = self.network
         susceptance = np.abs(network.susceptance_w_per_rad) / W_PER_MW
         shift_mw = np.abs(network.shift_flow_w) / W_PER_MW
         flow_mw = self._largest_mw[state > 0].reshape(2, -1).max(axis=0).clip(1e-9, self.most_mw)
-        angles_rad = (flow_mw + shift_mw) / susceptance
+        angles_rad = ((flow_mw if keeps_limits else self.most_mw) + shift_mw) / susceptance
         ends = np.sort([network.from_bus, network.to_bus], axis=0).T.tolist()
         ascending = np.argsort(angles_rad).tolist()
         doubtful = {*self.circuits.tolist(), *self.outages[state].tolist()}
@@ -138,9 +146,11 @@ class Layout:
         count = self.network.branch_count
         rated_mw = normal_mw.copy()
         for branch, line in self._lines.items():
-            rated_mw[[branch, count + branch]] = line.ratings_mw[:, self.periods]
+            if line.ratings_mw is not None:
+                rated_mw[[branch, count + branch]] = line.ratings_mw[:, self.periods]
         table = self._branch_table(rated_mw)
         by_angle = np.flatnonzero((normal_mw < rated_mw - 1 / W_PER_MW).any(axis=1))
+        self.held_by_angle = [self.network.branch_ids[row % count] for row in by_angle]
         weights = [table.weights, table.weights[by_angle]]
         room = [table.room, normal_mw[by_angle]]
         if (sums := FlowSums.first(self.network)) is not None:

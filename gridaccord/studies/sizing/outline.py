@@ -48,9 +48,20 @@ class SizedColumns(NamedTuple):
 
 
 class Outline:
-    """The groups of a year's intervals, and the outages of each. There are `count` variables."""
+    """The groups of a year's intervals, and the outages of each. There are `count` variables.
 
-    def __init__(self, year: Dispatching, sized: SizedColumns, layouts: Sequence[Layout], count: int) -> None:
+    Without a `violation_per_mwh`, flows keep their limits.
+    """
+
+    def __init__(
+        self,
+        year: Dispatching,
+        sized: SizedColumns,
+        layouts: Sequence[Layout],
+        count: int,
+        violation_per_mwh: float | None,
+    ) -> None:
+        self._violation_per_mwh = violation_per_mwh
         self._year = year
         self._sized = sized
         self._count = count
@@ -77,8 +88,9 @@ class Outline:
         program = Formulation()
         program.columns(np.zeros(self._count), np.inf)
         injections = self._add_dispatch(program)
-        for group, state in (*((group, 0) for group in range(len(self._groups))), *kept):
-            self._add_state(program, group, state, injections[group])
+        overloads = [self._add_state(program, group, 0, injections[group]) for group in range(len(self._groups))]
+        for group, state in kept:
+            self._add_state(program, group, state, injections[group], overloads[group])
         matrix, sides = program.all_rows()
         cost, low, high = program.variables
         arrays = ProgramArrays(cost, sp.csc_matrix(matrix), sides[0], sides[1], low, high)
@@ -140,8 +152,13 @@ class Outline:
         program.rows([_entries(entries, columns[0]), (np.arange(fixed_mw.size), injections.ravel(), -1.0)], *sides)
         return injections
 
-    def _add_state(self, program: Formulation, group: int, state: int, injections: IntArray) -> None:
-        """Add the angles and the limits of a group's grid, after the outage of this state."""
+    def _add_state(
+        self, program: Formulation, group: int, state: int, injections: IntArray, intact: IntArray | None = None
+    ) -> IntArray | None:
+        """Add the angles and the limits of a group's grid, after the outage of this state.
+
+        Return the column of each limit's overload, if there are any. `intact` has those of the intact grid.
+        """
         layout, places = self._groups[group]
         network = layout.network
         circuits = layout.circuits
@@ -162,18 +179,46 @@ class Outline:
         program.rows(balance, -leaving_mw, -leaving_mw)
         weights, room, scaled_by = layout.limits(state)
         hours = self._year.hours[layout.periods[places]]
-        room = room[:, places] @ (hours / hours.sum())
-        weights, room, scaled_by = (part[np.isfinite(room)] for part in (weights, room, scaled_by))
+        room = room[:, places]
+        paid: list[IntArray] = []
+        if self._violation_per_mwh:
+            paid = [program.columns(np.zeros(len(room)), np.inf, self._violation_per_mwh * hours.sum())]
+        if intact is not None:
+            # In some plans, this outage does not affect a line. That line then pays only for its intact state.
+            paid.append(intact[: len(room)])
+            _, normal, normal_by = (part[: len(room)] for part in layout.limits(0))
+            room = np.where((normal_by == scaled_by)[:, None], np.maximum(room, normal[:, places]), room)
+        room = room @ (hours / hours.sum())
+        is_limit = np.isfinite(room)
+        weights, room, scaled_by = (part[is_limit] for part in (weights, room, scaled_by))
         rated = np.flatnonzero(scaled_by >= 0)
         sides = room * (scaled_by < 0) - weights @ (shift_mw * is_firm)
-        program.rows([_entries(weights @ flow, first), (rated, scaled_by[rated], -room[rated])], -np.inf, sides)
+        beyond = ((np.arange(len(room)), columns[is_limit], -1.0) for columns in paid)
+        program.rows(
+            [_entries(weights @ flow, first), (rated, scaled_by[rated], -room[rated]), *beyond], -np.inf, sides
+        )
         tied = works[circuits]
         rows = np.arange(np.count_nonzero(tied))
-        detours_mw = layout.detours_mw(state)[tied]
-        switched = rows, layout.switches[tied], detours_mw / layout.switch_on[tied]
+        shares = 1 / layout.switch_on[tied]
+        # Each MW of overload lengthens a detour by at most the angle that it takes on the weakest line.
+        per_mw = np.abs(susceptance[circuits[tied], None]) / np.abs(susceptance).min()
+        bounds: list[tuple[FloatArray, list[Entries]]] = [(layout.detours_mw(state), [])]
+        if paid:
+            total = program.columns(np.zeros(1), np.inf)
+            summed = ((np.array(0), columns, 1.0) for columns in paid)
+            program.rows([(np.array(0), total, -1.0), *summed], np.zeros(1), 0)
+            bounds[0][1].append((rows[:, None], total, -per_mw))
+            bounds.append((layout.detours_mw(state, keeps_limits=False), []))
         for sign in (1.0, -1.0):
-            entries = [(rows, flows[tied], sign), _entries(-sign * by_angle[circuits[tied]], first), switched]
-            program.rows(entries, -np.inf, detours_mw + sign * shift_mw[circuits[tied]])
+            carried = rows, flows[tied], sign
+            for detours_mw, longer in bounds:
+                switched = rows, layout.switches[tied], detours_mw[tied] * shares
+                entries = [carried, _entries(-sign * by_angle[circuits[tied]], first), switched, *longer]
+                program.rows(entries, -np.inf, detours_mw[tied] + sign * shift_mw[circuits[tied]])
+            if paid:
+                # No penalty lets a missing circuit carry power.
+                program.rows([carried, (rows, layout.switches[tied], -layout.most_mw * shares)], -np.inf, 0 * shares)
+        return paid[0] if paid else None
 
 
 def _add_lapse(program: Formulation, layout: Layout, state: int) -> list[Entries]:

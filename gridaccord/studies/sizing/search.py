@@ -105,6 +105,7 @@ class Search:
         self._bound = bound
         facts = [years.facts[year] for year in weights]
         self._is_small = sum(year.intervals for year in facts) * np.sum(variables.low < variables.high) <= _SMALL
+        self._allows_fractions = not any(year.overloads_may_pay for year in facts)
         self._lost_load = max(year.lost_load_per_mwh for year in facts)
         # At the first price, a usual MW pays for itself in one interval of shortage.
         first_price = float(np.median(variables.money)) / sum(weights.values())
@@ -174,7 +175,7 @@ class Search:
             if best and (self._is_late or len(self._rounds) >= last_round):
                 break
             blocks = self._years.blocks(_OUTLINED_BRANCHES // len(self._weights), self._weights)
-            if not is_relaxed and any(block.is_full for block in blocks.values()):
+            if not is_relaxed and self._allows_fractions and any(block.is_full for block in blocks.values()):
                 is_relaxed = True
                 self._descend(master, max(gap / 2, _RELAXED_GAP), _MOST_OF_GAP, whole=False, is_rough=True)
             seconds = max(self._end_s - time.monotonic(), 0.0)

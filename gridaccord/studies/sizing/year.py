@@ -4,6 +4,9 @@
 
 So the least cost of the year is convex in the sizes, and the reduced costs of these columns give a Benders cut.
 The limits of a grid with candidate lines are rows of the search's own, with a fixed column for each variable.
+
+Those rows stay true for other circuits only while flows keep their limits. With a low violation price, a cut therefore
+claims for any other choice of circuits just the cost without any limit of the grid.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.commitment.programs.whole_period import Margins
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.market import market_of
 from gridaccord.simulation.budget_horizon import BudgetHorizon
@@ -55,7 +59,8 @@ class YearFacts(NamedTuple):
     """The weighted `hours` of a year, the candidate lines that lie in a loop, and the diagnostics of its market.
 
     `starts_s` and `cost_hours` have an entry for each interval. `circuit_ends` has the variable and the positions of
-    both `buses`, for each branch whose flow a `Cut` keeps.
+    both `buses`, for each branch whose flow a `Cut` keeps. If `overloads_may_pay`, trials must have whole
+    circuits.
     """
 
     hours: float
@@ -67,6 +72,7 @@ class YearFacts(NamedTuple):
     starts_s: IntArray
     cost_hours: FloatArray
     circuit_ends: tuple[tuple[int, int, int], ...]
+    overloads_may_pay: bool
 
 
 class Trial(NamedTuple):
@@ -131,13 +137,21 @@ class SizedYear:
         self._add_ramps(year.ramps)
         networks = self._program.hand_over_limits(self._add_limits) if self._lines else []
         self._layouts = [*layouts_of(networks, self._lines, self._program.most_transfer_mw)] if networks else []
+        violation_per_mwh = self._program.low_violation_per_mwh
+        if violation_per_mwh and (held := [line for layout in self._layouts for line in layout.held_by_angle]):
+            problem = f"a low `violation_price` with the angle limit of line {held[0]}, whose rating grows"
+            raise ConfigurationError(f"sizing cannot follow {problem}; give it `circuits: true`, or no such limit")
         self._outline = None
         if any(candidate.is_optional for candidate in year.candidates):
-            self._outline = Outline(self._program.dispatching(), self._sized, self._layouts, self._count)
+            self._outline = Outline(
+                self._program.dispatching(), self._sized, self._layouts, self._count, violation_per_mwh
+            )
         self._variables = np.zeros(self._count)
         self._is_built: list[bool] | None = None
         self._grids: list[TriedGrid] = []
         self._limits: list[IntArray] = []
+        self._unlimited = (0.0, np.zeros(self._count))
+        """The offset and the slopes of a cut without any limit of the grid."""
         self._circuits = [line for line in self._lines if year.candidates[line.size].is_one_circuit]
         lost_load_per_mwh = market.parameters.rules.value_of_lost_load_micro_per_mwh / MICRO
         self._shed_price = lost_load_per_mwh
@@ -158,6 +172,7 @@ class SizedYear:
             np.array([interval.shown_start_s for interval in market.intervals]),
             self._program.hours,
             tuple((line.size, place_of[ends[line.id][0]], place_of[ends[line.id][1]]) for line in self._circuits),
+            bool(self._outline and violation_per_mwh),
         )
 
     def cut(self, trial: Trial) -> Cut:
@@ -167,12 +182,13 @@ class SizedYear:
         if (shed_price := min(trial.shed_price, self.facts.lost_load_per_mwh)) != self._shed_price:
             self._shed_price = shed_price
             self._program.set_shed_price(shed_price)
-        self._build(variables)
         low, high = sized.offsets + sized.slopes * variables[sized.variable]
         self._program.set_bounds(sized.columns, np.minimum(low, high), high)
+        self._build(variables)
         margins = self._program.margins()
-        reduced = margins.reduced_costs[sized.columns]
-        slopes = np.bincount(sized.variable, reduced * np.where(reduced > 0, *sized.slopes), len(variables))
+        slopes = self._slopes(margins)
+        if self.facts.overloads_may_pay:
+            slopes = self._for_these_circuits(margins.cost, slopes)
         widens = (sized.slopes * [[-1], [1]] > 0) & ~np.isin(sized.columns, self._copies)
         needed = (margins.values[sized.columns] - sized.offsets) / np.where(widens, sized.slopes, np.inf)
         used = np.max(
@@ -186,11 +202,32 @@ class SizedYear:
         cost = margins.cost + margins.shed_mwh * (self.facts.lost_load_per_mwh - shed_price)
         table = np.hstack([margins.lmp, self._circuit_flows_mw(margins.injection_mw)])
         packed = zlib.compress(np.rint(table * MICRO).astype(np.int64).tobytes(), 1)
-        return Cut(margins.cost, cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty, packed)
+        return Cut(margins.cost, cost, slopes, used, margins.shed_mwh, margins.penalty, packed)
 
     def block(self, most_branches: int) -> Block | None:
         """Return the year's outline, if it has circuits to choose."""
         return self._outline.block(most_branches) if self._outline else None
+
+    def _slopes(self, margins: Margins) -> FloatArray:
+        sized = self._sized
+        reduced = margins.reduced_costs[sized.columns]
+        slopes = np.bincount(sized.variable, reduced * np.where(reduced > 0, *sized.slopes), self._count)
+        return np.asarray(slopes, np.float64)
+
+    def _for_these_circuits(self, cost: float, slopes: FloatArray) -> FloatArray:
+        """Return slopes with which any change of a switch takes the cut below the one without limits, at all sizes."""
+        variables = self._variables
+        switch_on = {line.switch: line.switch_on for line in self._lines if line.switch >= 0}
+        offset, unlimited = self._unlimited
+        steeper = slopes - unlimited
+        steeper[[*switch_on]] = 0
+        most = np.zeros(self._count)
+        most[: len(self._candidates)] = [candidate.most for candidate in self._candidates]
+        above = cost - offset - unlimited @ variables + ((steeper > 0) * most - variables) @ steeper
+        slopes = slopes.copy()
+        for switch, on in switch_on.items():
+            slopes[switch] = max(above, 0.0) / on * (1 if variables[switch] else -1)
+        return slopes
 
     def _build(self, variables: FloatArray) -> None:
         """Take the circuits of a trial. While any switch is a fraction, all are like links beside the existing grid."""
@@ -201,12 +238,19 @@ class SizedYear:
             self._is_built = is_built
             self._program.forget_limits()
             self._limits = [np.zeros((2, 0), np.int64)]
+            if self.facts.overloads_may_pay:
+                self._grids = []
+                margins = self._program.margins()
+                slopes = self._slopes(margins)
+                self._unlimited = margins.cost - float(slopes @ variables), slopes
             self._grids = [TriedGrid(layout, is_whole & (variables[layout.switches] > 0)) for layout in self._layouts]
 
     def _add_limits(self, injection_mw: FloatArray) -> bool:
         if found := [rows for grid in self._grids for rows in grid.broken(injection_mw, self._variables)]:
             rows = LimitRows(*map(np.concatenate, zip(*found, strict=True)))
-            self._program.add_limits(rows.periods, rows.factors, self._copies, rows.of_variables, rows.sides)
+            self._program.add_limits(
+                rows.periods, rows.factors, self._copies, rows.of_variables, rows.sides, rows.is_balance
+            )
             self._limits.append(np.array([rows.periods, rows.states]))
         return bool(found)
 
@@ -257,7 +301,14 @@ class SizedYear:
                 ]
                 ratings_mw = np.nan_to_num(np.array([forward_mw, reverse_mw], np.float64), nan=np.inf)
                 own_switch = switch if candidate.is_optional else -1
-                yield SizedLine(line.id, number, candidate.size or 1.0, own_switch, switch_on, ratings_mw)
+                yield SizedLine(
+                    line.id,
+                    number,
+                    candidate.size or 1.0,
+                    own_switch,
+                    switch_on,
+                    None if candidate.is_one_circuit else ratings_mw,
+                )
 
     def _branches_of(self, candidate: Candidate) -> list[Branch]:
         grid = self._market.case.grid

@@ -138,7 +138,6 @@ def test_a_search_that_stops_early_says_so(monkeypatch):
         ("`commitment`", LINK, {"commitment": True}),
         ("`strategies`", LINK, {"strategies": [{"units": ["gas"], "class": "gridaccord:Strategy"}]}),
         ("`losses`", LINK, {"losses": True}),
-        ("`violation_price` together with a candidate line", LINE, {"violation_price": 50_000}),
         ("`circuits` needs a line", LINK | {"circuits": True, "module_mw": 100}, {}),
         ("`circuits` needs a line", LINE | {"circuits": True}, {}),
         ("`module_mw` of at least 1e-06", LINE | {"circuits": True, "module_mw": 1e-9, "rating_mw": 2e-9}, {}),

@@ -200,7 +200,9 @@ def assert_is_the_best_plan(case, keys, choices):
     costs = {}
     for sizes in itertools.product(*choices):
         study = ga.Study(case, **keys, sizes=dict(zip(sizing.sizes, sizes, strict=True)))
-        costs[sizes] = study.simulate().totals["total_cost"] + sizing.candidates["cost_per_unit"] @ sizes
+        totals = study.simulate().totals
+        penalty = keys.get("violation_price", 0) * totals["overload_mwh"]
+        costs[sizes] = totals["total_cost"] + penalty + sizing.candidates["cost_per_unit"] @ sizes
     assert sizing.total_cost == pytest.approx(costs[tuple(sizing.sizes.values())], rel=1e-5)
     assert sizing.total_cost == pytest.approx(min(costs.values()), rel=1e-4)
     assert sizing.gap <= 1e-4
@@ -229,6 +231,46 @@ def test_the_plan_secures_just_the_outages_of_its_own_market(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(search, "_OUTLINED_BRANCHES", 1)
     assert_is_the_best_plan(*radial_study(seed))
+
+
+@pytest.mark.sample(1, keep=[0, 3])
+@pytest.mark.parametrize("seed", range(16))
+@pytest.mark.parametrize("drawn", [random_study, radial_study])
+def test_the_plan_is_the_best_if_overloads_are_cheap(drawn, seed, monkeypatch):
+    """Power costs 10 to 90, so overloads pay in some plans at the lower prices, and only replace shedding at 500."""
+    if seed % 4 > 1:
+        monkeypatch.setattr(search, "_OUTLINED_BRANCHES", 1)
+    case, keys, choices = drawn(seed)
+    assert_is_the_best_plan(case, keys | {"violation_price": (10, 25, 500)[seed % 3]}, choices)
+
+
+@pytest.mark.parametrize(("yearly_cost_per_mw", "size_mw"), [(20_000, 100), (800_000, 0)])
+def test_a_cheap_overload_needs_a_circuit(yearly_cost_per_mw, size_mw):
+    """The town is an island without the circuit. With it, 50 MW of overload cost 15 each, and save 40."""
+    new = {"add": "line", "id": "new", "from_bus": "a", "to_bus": "c", "reactance_pu": 0.1, "rating_mw": 100}
+    new |= {"module_mw": 100, "yearly_cost_per_mw": yearly_cost_per_mw}
+    sizing = ga.Study(case_of(150), candidates=[new], violation_price=15).size()
+    assert sizing.sizes == {"new": size_mw}
+    assert sizing.operating_cost == pytest.approx((150 * 10 + 50 * 15 if size_mw else 150 * 50) * 8760)
+    assert sizing.lower_bound == pytest.approx(sizing.total_cost)
+
+
+@pytest.mark.parametrize(("violation_price", "size_mw"), [(10, 100), (12, 150)])
+def test_a_rating_grows_if_that_is_cheaper_than_its_overload(violation_price, size_mw):
+    line = {"change": "line", "id": "ac", "rating_mw": 400, "yearly_cost_per_mw": 11 * 8760}
+    sizing = ga.Study(case_of(150, ("ac", 0.1, 100)), candidates=[line], violation_price=violation_price).size()
+    assert sizing.sizes == pytest.approx({"ac": size_mw})
+    assert sizing.total_cost == pytest.approx((150 * 10 + 50 * min(violation_price, 11)) * 8760)
+
+
+def test_a_circuit_pays_once_for_its_rating_and_its_angle():
+    """At 30 degrees, the circuit carries 87 of its 100 MW."""
+    new = {"add": "line", "id": "new", "from_bus": "a", "to_bus": "c", "reactance_pu": 0.6, "max_angle_deg": 30}
+    new |= {"rating_mw": 100, "yearly_cost_per_mw": 1000}
+    sizing = ga.Study(case_of(150), candidates=[new | {"module_mw": 100}], violation_price=15).size()
+    assert sizing.operating_cost == pytest.approx((150 * 10 + (150 - 100 / 0.6 * np.pi / 6) * 15) * 8760)
+    with pytest.raises(ga.GridAccordError, match="angle limit of line new, whose rating grows"):
+        ga.Study(case_of(150), candidates=[new], violation_price=15).size()
 
 
 def test_a_free_size_beside_circuits_earns_its_cost():
