@@ -6,10 +6,13 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import lru_cache, partial, reduce
+from functools import partial, reduce
+from hashlib import sha256
+from threading import Lock
 from typing import NamedTuple
 
 import numpy as np
+from cachetools import LRUCache, cached
 
 from gridaccord.inputs.meter_files.units import unit_in
 from gridaccord.inputs.series_files import codes
@@ -68,6 +71,9 @@ class Period(NamedTuple):
 
 
 _WHOLE_TIME = Period()
+_KEPT_VALUES = 2_000_000
+"""The parsed columns are kept up to about 50 MB, with their times."""
+_VALUES_PER_ENTRY = 100
 
 
 class _Reading(NamedTuple):
@@ -196,9 +202,13 @@ def _read(entry: SeriesFile) -> _Reading:
     return _Reading(replace(curve, values=curve.values * entry.scale).shifted(entry.shift_years), warnings, currencies)
 
 
-@lru_cache(16)
+@cached(
+    LRUCache(_KEPT_VALUES, lambda reading: len(reading.curve.values) + _VALUES_PER_ENTRY),
+    lambda content, keys: (sha256(content).digest(), keys),
+    Lock(),
+)
 def _parsed(content: bytes, keys: str) -> _Reading:
-    """A sweep and a report ask for the same column many times."""
+    """A sweep, a report and the periods of a plan ask for the same column many times."""
     entry = SeriesFile.model_validate_json(keys)
     download = open_download(content, str(entry.file), entry, _HOW_TO_SET)
     prefer = likely_prices if entry.element == _PRICE else likely_powers

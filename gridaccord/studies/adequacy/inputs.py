@@ -223,7 +223,7 @@ def _check_carriers(case: Case) -> None:
 
 def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:
     """Yield the name, the scenario and the case of each weather year. Raises GridAccordError."""
-    years = _read_weather(source)
+    years: dict[str, list[SeriesFile]] = loaded_weather(source)["years"]
     case = scenario.with_extendable_sizes(
         scenario.model_copy(update={"series": (), "changes": (), "candidates": ()}).read_bare_case()
     )
@@ -277,13 +277,15 @@ def _weather_of(source: WeatherSource) -> Weather:
     return validated(Weather, source if is_whole else {"years": source}, "weather: ")
 
 
-def _read_weather(source: WeatherSource) -> dict[str, list[SeriesFile]]:
+def loaded_weather(source: WeatherSource) -> dict[str, Any]:
+    """Return a source that needs no further reading, with the paths of its files. Raises GridAccordError."""
     weather = _weather_of(source)
     folder = Path(source).parent if isinstance(source, str | PathLike) else Path()
-    return {
+    years = {
         name: [entry.model_copy(update={"file": folder / entry.file}) for entry in entries]
         for name, entries in weather.years.items()
     }
+    return {"years": years, "weights": weather.weights}
 
 
 def _periods(intervals: Sequence[MarketInterval]) -> dict[str, range]:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from gridaccord.inputs.variants.candidates import CandidateEntry
 from gridaccord.inputs.variants.pathways import PlanPeriod
 from gridaccord.scenario.scenario import PLAN_KEYS, Scenario
-from gridaccord.studies.adequacy.inputs import WeatherSource, with_series_replaced
+from gridaccord.studies.adequacy.inputs import WeatherSource, loaded_weather, with_series_replaced
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.grid import Case
@@ -37,7 +37,8 @@ def has_own_periods(case: Case) -> bool:
 
 
 def periods_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> Iterator[Period]:
-    """Yield the periods of a search. Raises ConfigurationError."""
+    """Yield the periods of a search. Raises GridAccordError."""
+    weather = None if weather is None else loaded_weather(weather)
     if has_own_periods(case):
         _check_beside_own_periods(scenario, case)
         for period in case.investment_periods:
@@ -51,7 +52,7 @@ def periods_of(scenario: Scenario, case: Case, weather: WeatherSource | None) ->
     lasting = scenario.model_copy(update=defaults)
     for number, (entry, years) in enumerate(zip(scenario.periods, _lengths(scenario.periods), strict=True)):
         lasting = _changed(lasting, entry, f"periods[{number}]")
-        weather = entry.weather or weather
+        weather = loaded_weather(entry.weather) if entry.weather else weather
         # As in PyPSA, each year is discounted to the first year of the plan: weight = sum of 1 / (1 + rate)**age.
         ages = range(entry.year - first_year, entry.year - first_year + years)
         weight = sum((1 + scenario.discount_rate) ** -age for age in ages)
