@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from math import isclose
 from typing import Any, Literal, NamedTuple
 
 HOURS_PER_YEAR = 8760.0
+LEAP_DAY_SHARE = 0.006
+"""Lengths that differ by at most this share count as equal, such as 52 weeks, a year and a leap year."""
 Kind = Literal["unit", "link", "line", "store", "energy"]
 """The size of a `store` is its power, and its capacity follows. That of an `energy` store is only its capacity."""
 ExtendableSizes = Mapping[str, float] | Literal["largest"] | None
 """The sizes of PyPSA's extendable elements. One without an entry has its existing size. None makes no candidates."""
+
+
+def share_of_hours(hours: float, whole_h: float = HOURS_PER_YEAR) -> float:
+    """Return the share of a cost or a limit for `whole_h` that the studied hours bear."""
+    return 1.0 if isclose(hours, whole_h, rel_tol=LEAP_DAY_SHARE) else hours / whole_h
 
 
 class Candidate(NamedTuple):

@@ -367,8 +367,6 @@ class Emissions:
     def priced_case(self, price_per_t: float) -> Case:
         """Return the case in which units pay for their emissions. Raises GridError."""
         case, costs = self._case, {cost.resource: cost for cost in self._case.costs}
-        if not (self.usual_t_per_mwh or self.stores):
-            raise GridError(case.grid.name, "co2_price", "no unit in this case emits CO2", f"give units a `{CO2}`")
         for unit, rate in self.usual_t_per_mwh.items():
             cost, per_mwh = costs.get(unit, CostRow(unit)), price_per_t * rate
             if not cost.points:

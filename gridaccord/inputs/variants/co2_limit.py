@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from math import inf, isclose
+from math import inf
 
 import numpy as np
 
@@ -18,24 +18,22 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of
 from topology.budgets import budget_doubt
 from topology.errors import GridError
-from topology.expansion import HOURS_PER_YEAR
+from topology.expansion import share_of_hours
 from topology.grid import Budget, Case
 from topology.series import DISCOUNT
 from topology.varying import CO2, FIXED_CO2, STORE_CO2, Emissions, Values
 
 KEY = "co2_limit_t"
-_LEAP_DAY_SHARE = 0.006
-"""52 weeks and a leap year have the limit of a year."""
 
 
-def check_emits(cases: Sequence[Case], entries: Iterable[Change]) -> None:
-    """Raise GridError if a limit has nothing to count, in the `cases` before and after these entries.
+def check_emits(key: str, cases: Sequence[Case], entries: Iterable[Change]) -> None:
+    """Raise GridError if a limit or a price has nothing to count, in the `cases` before and after these entries.
 
     A unit counts even if an entry removes it, because the last period of a plan may have retired all that emits.
     """
     has_emissions = (emissions.usual_t_per_mwh or emissions.stores for emissions in map(Emissions, cases))
     if not (any(entry.co2_t_per_mwh for entry in entries) or any(has_emissions)):
-        raise GridError(cases[0].grid.name, KEY, "no unit in this case emits CO2", f"give units a `{CO2}`")
+        raise GridError(cases[0].grid.name, key, "no unit in this case emits CO2", f"give units a `{CO2}`")
 
 
 def with_co2_limit(case: Case, limit_t: float, hours: Sequence[float], values: Sequence[Values]) -> Case:
@@ -47,8 +45,7 @@ def with_co2_limit(case: Case, limit_t: float, hours: Sequence[float], values: S
     _check_countable(case, emissions, values)
     weights_h = np.array(hours)
     per_t = 1 / np.array([of_interval.get(DISCOUNT, 1.0) for of_interval in values])
-    studied_h = float(weights_h @ per_t)
-    years = 1.0 if isclose(studied_h, HOURS_PER_YEAR, rel_tol=_LEAP_DAY_SHARE) else studied_h / HOURS_PER_YEAR
+    years = share_of_hours(float(weights_h @ per_t))
     # A budget would read a series of rates from the case's first time on, but the intervals may begin later.
     per_mwh = {
         unit: per_t * np.array([of_interval[CO2, unit] for of_interval in values])

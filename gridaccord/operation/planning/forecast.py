@@ -17,6 +17,7 @@ from coordinator.commitment.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Ef
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer, OfferBook, build_book
+from gridaccord.inputs.variants.co2_limit import check_emits
 from gridaccord.operation.planning.new_lines import AgreedLines
 from gridaccord.operation.planning.resampling import resampled
 from gridaccord.operation.planning.sites import PlanSites
@@ -191,7 +192,10 @@ class Forecast:
 def read_priced_case(path: Path, co2_price: float, *, allow_unread: bool) -> Case:
     """Read a case, and add the price of CO2 to its costs. Raises GridError."""
     case = read_case(path, plan="never", allow_unread=allow_unread)
-    return Emissions(case).priced_case(co2_price) if co2_price else case
+    if not co2_price:
+        return case
+    check_emits("co2_price", [case], ())
+    return Emissions(case).priced_case(co2_price)
 
 
 @dataclass(frozen=True, slots=True)

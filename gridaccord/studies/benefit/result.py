@@ -37,6 +37,7 @@ from gridaccord_base.diagnostics import (
     warning_texts,
     without,
 )
+from topology.expansion import LEAP_DAY_SHARE
 
 EFFECTS = (
     *("total_cost", "production_cost", "flexed_cost", "shed_cost", "stored_value", "withdrawal_value"),
@@ -47,7 +48,6 @@ WITHOUT = "without"
 WITH = "with"
 _PLACES = {BOTH: "in both studies", WITHOUT: "without the project", WITH: "with the project"}
 _CONFIDENCE = 0.95
-_LEAP_DAY_SHARE = 0.006
 
 
 @dataclass(frozen=True, eq=False)
@@ -316,7 +316,7 @@ def _co2_notes(years: Sequence[_Year], weights: Sequence[float]) -> Iterator[Dia
 def _time_notes(
     hours: Sequence[float], periods: pd.DataFrame, sampled_h: float | None, costs: Costs | None
 ) -> Iterator[Diagnostic]:
-    if not isclose(min(hours), max(hours), rel_tol=_LEAP_DAY_SHARE):
+    if not isclose(min(hours), max(hours), rel_tol=LEAP_DAY_SHARE):
         problem = f"the weather years last from {min(hours):,g} to {max(hours):,g} h, but count alike"
         yield codes.UNEQUAL_WEATHER_YEARS(problem, remedy=codes.UNEQUAL_WEATHER_YEARS.remedy)
     if sampled_h:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from math import isclose
 from typing import NamedTuple
 
 import numpy as np
@@ -17,10 +16,10 @@ from gridaccord.studies.sizing.search import Outcome
 from gridaccord.studies.sizing.variables import Variables
 from gridaccord.studies.sizing.year import YearFacts
 from topology.arrays import FloatArray
+from topology.expansion import share_of_hours
 
 DIGITS = 6
 """A market counts whole watts."""
-LEAP_DAY_SHARE = 0.006
 
 
 class Stage(NamedTuple):
@@ -35,11 +34,6 @@ class Stage(NamedTuple):
         return self.variables.trimmed(self.outcome.best)
 
 
-def cost_share(cost_hours: float, hours: float) -> float:
-    """Return the share of a cost that the studied hours bear. 52 weeks and a leap year bear the cost of a year."""
-    return 1.0 if isclose(hours, cost_hours, rel_tol=LEAP_DAY_SHARE) else hours / cost_hours
-
-
 def period_hours(inputs: Inputs, facts: Sequence[YearFacts], period: int) -> float:
     """Return the weighted hours that are studied in a period, as the mean of its weather years."""
     years = inputs.periods[period].years
@@ -49,7 +43,7 @@ def period_hours(inputs: Inputs, facts: Sequence[YearFacts], period: int) -> flo
 def period_costs(inputs: Inputs, facts: Sequence[YearFacts], decisions: Decisions, period: int) -> FloatArray:
     """Return what each unit of each variable costs in the studied hours of a period."""
     hours = period_hours(inputs, facts, period)
-    return np.array([one.cost * cost_share(one.cost_hours, hours) * (period in one.lives) for one in decisions.all])
+    return np.array([one.cost * share_of_hours(hours, one.cost_hours) * (period in one.lives) for one in decisions.all])
 
 
 def supporting_prices(inputs: Inputs, facts: Sequence[YearFacts], stages: Sequence[Stage]) -> list[FloatArray]:
@@ -89,7 +83,7 @@ def candidates_in(
             "existing": candidate.existing,
             "size": round(named.size(name, period).at(chosen), DIGITS) + 0.0,
             "built": round(float(added @ is_new), DIGITS) + 0.0,
-            "cost_per_unit": first.cost * cost_share(first.cost_hours, hours),
+            "cost_per_unit": first.cost * share_of_hours(hours, first.cost_hours),
             "income_per_unit": incomes[first.id] + 0.0,
             "cost": float(costs[living] @ added) + 0.0,
             "income": incomes[first.id] * float(added.sum()) + 0.0,

@@ -16,21 +16,14 @@ from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
 from gridaccord.studies.sizing.alternatives import Alternative
 from gridaccord.studies.sizing.inputs import Inputs
-from gridaccord.studies.sizing.pathway import (
-    DIGITS,
-    LEAP_DAY_SHARE,
-    Stage,
-    candidates_in,
-    cost_share,
-    period_hours,
-    supporting_prices,
-)
+from gridaccord.studies.sizing.pathway import DIGITS, Stage, candidates_in, period_hours, supporting_prices
 from gridaccord.studies.sizing.projects import GridMap, Project, grid_map, projects_of
 from gridaccord.studies.sizing.rules import NamedSizes
 from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import YearFacts
 from gridaccord_base.diagnostics import Diagnostic, records
 from topology.codes import FORMAT_CONVENTION
+from topology.expansion import LEAP_DAY_SHARE, share_of_hours
 
 _LEAST_MWH = 0.005
 
@@ -153,12 +146,15 @@ def sizing_of(
     }
     diagnostics = [*_of_search(inputs, tables, gap, penalty, abs(cost)), *_of_model(inputs, facts, years)]
     scenarios = []
+    taken_years = []
     for own, sized in zip(inputs.periods, tables, strict=True):
         # A later study needs one weather. Without it, a new wind farm would always have its full power.
         likeliest = max(own.years, key=inputs.weights.__getitem__)
         in_weather = inputs.in_weather[likeliest].with_series_at(Path.resolve)
-        diagnostics += _of_weather(own.period.scenario, in_weather, inputs.years[likeliest].name, len(own.years))
+        if len(own.years) > 1 or _has_other_series(in_weather, own.period.scenario):
+            taken_years.append(inputs.years[likeliest].name.removeprefix(f"{own.period.year} "))
         scenarios.append(in_weather.model_copy(update={"sizes": _sizes(sized)}))
+    diagnostics += _of_weather([*dict.fromkeys(taken_years)], len(scenarios))
     diagnostics += (*merged(of_markets), *scenario.devices.notes_on_defaults)
     projects = projects_of(inputs, named, stages)
     sizing = Sizing(
@@ -246,11 +242,16 @@ def _alternatives(inputs: Inputs, named: NamedSizes, alternatives: Sequence[Alte
     return table.assign(**table[["size", "bound"]].round(DIGITS) + 0.0)
 
 
-def _of_weather(scenario: Scenario, in_weather: Scenario, year: str, count: int) -> Iterator[Diagnostic]:
+def _has_other_series(in_weather: Scenario, scenario: Scenario) -> bool:
     own = scenario.with_series_at(Path.resolve).series
-    if count > 1 or any(entry not in own for entry in in_weather.series):
-        problem = f"the scenario with these sizes has the series of weather year {year}"
-        yield codes.SIZED_IN_ONE_WEATHER(problem, [year], codes.SIZED_IN_ONE_WEATHER.remedy)
+    return any(entry not in own for entry in in_weather.series)
+
+
+def _of_weather(years: Sequence[str], period_count: int) -> Iterator[Diagnostic]:
+    if years:
+        subject = "the scenario with these sizes" if period_count == 1 else "the scenario of each period"
+        problem = f"{subject} has the series of weather year {' or '.join(years)}"
+        yield codes.SIZED_IN_ONE_WEATHER(problem, years, codes.SIZED_IN_ONE_WEATHER.remedy)
 
 
 def _of_search(
@@ -299,5 +300,5 @@ def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame) -
         yield codes.UNEQUAL_WEATHER_YEARS(problem, remedy=codes.UNEQUAL_WEATHER_YEARS.remedy)
     for number, own in enumerate(inputs.periods):
         hours = period_hours(inputs, facts, number)
-        for share in sorted({cost_share(candidate.cost_hours, hours) for candidate in own.candidates} - {1.0}):
+        for share in sorted({share_of_hours(hours, candidate.cost_hours) for candidate in own.candidates} - {1.0}):
             yield codes.SCALED_PERIOD(f"the {hours:,g} studied hours bear {share:.4g} of the candidates' stated costs")

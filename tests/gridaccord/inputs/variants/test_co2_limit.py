@@ -93,11 +93,12 @@ def test_the_search_counts_candidates_in_a_part_of_the_case():
     assert "budget-not-kept" not in codes_of(sizing.diagnostics)
 
 
-def test_a_period_may_retire_all_that_emits():
+@pytest.mark.parametrize("keys", [{"co2_limit_t": LIMIT_T}, {"co2_price": 50}], ids=["limit", "price"])
+def test_a_period_may_retire_all_that_emits(keys):
     retired = [{"remove": "unit", "id": "coal"}, {"remove": "unit", "id": "gas"}]
     periods = [{"year": 2030}, {"year": 2040, "changes": retired}]
     sun = SUN | {"yearly_cost_per_mw": 100 * 8760}
-    sizing = ga.Study(timed(2), co2_limit_t=LIMIT_T, candidates=[sun], periods=periods).size(workers=1)
+    sizing = ga.Study(timed(2), **keys, candidates=[sun], periods=periods).size(workers=1)
     assert sizing.pathway["size"].tolist() == pytest.approx([0, 100], abs=1e-3)
     result = ga.Study(sizing.scenarios[2040], hours=1).simulate()
     assert result.totals["production_cost"] == 0

@@ -85,6 +85,14 @@ def test_each_period_has_its_demand_and_its_limit_on_co2():
     assert ga.Study(sizing.scenarios[2050]).simulate().totals["co2_t"] == pytest.approx(0.5 * 50 * HOURS, rel=1e-4)
 
 
+def test_one_note_names_the_weather_of_all_periods():
+    folder = ga.example("expansion").scenario.case.parent
+    study = ga.Study(folder / "plan.yaml", periods=[{"year": 2030}, {"year": 2040}], sizing_gap=0.1)
+    sizing = study.size(weather=folder / "years.yaml", workers=1)
+    (note,) = (remark for remark in sizing.diagnostics if remark.code == "sized-in-one-weather")
+    assert note.startswith("the scenario of each period has the series of weather year windy;")
+
+
 def least_cost_of_vintages(plants, demand_mw, weights):
     """Return the optimum of one program, whose columns are the vintages, and then the dispatch of each period."""
     count = len(weights)

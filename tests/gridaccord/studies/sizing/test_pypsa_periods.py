@@ -115,6 +115,13 @@ def test_a_period_needs_no_candidate():
     assert size(two_plants(active=False)).sizes == {"late": 100}
 
 
+def test_a_price_of_co2_outlasts_the_last_plant_that_emits():
+    network = two_plants(active=False)
+    network.add("Carrier", "oil", co2_emissions=0.5)
+    network.generators.loc["oil", ["carrier", "build_year", "lifetime"]] = "oil", 2000, 35
+    assert size(network, co2_price=20).total_cost == pytest.approx(400 * 110 + 2 * 100 * 50)
+
+
 def test_a_period_without_foresight_leaves_room_for_later_sizes():
     network = two_plants()
     network.generators.loc["late", "p_nom_min"] = 30
