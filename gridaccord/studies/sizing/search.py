@@ -43,6 +43,8 @@ _SMALL = 1000
 _PRICE_FACTOR = 8
 _OUTLINED_BRANCHES = 4000
 """The outlines of all years have this many branches in all their states. The master program then takes seconds."""
+_FEW_CHOICES = 256
+"""A coarse outline misses most penalties for overloads, and rules out little. So few plans are tried without it."""
 
 
 class Bounds(NamedTuple):
@@ -105,7 +107,7 @@ class Search:
         self._bound = bound
         facts = [years.facts[year] for year in weights]
         self._is_small = sum(year.intervals for year in facts) * np.sum(variables.low < variables.high) <= _SMALL
-        self._allows_fractions = not any(year.overloads_may_pay for year in facts)
+        self._overloads_may_pay = any(year.overloads_may_pay for year in facts)
         self._lost_load = max(year.lost_load_per_mwh for year in facts)
         # At the first price, a usual MW pays for itself in one interval of shortage.
         first_price = float(np.median(variables.money)) / sum(weights.values())
@@ -175,13 +177,14 @@ class Search:
             if best and (self._is_late or len(self._rounds) >= last_round):
                 break
             blocks = self._years.blocks(_OUTLINED_BRANCHES // len(self._weights), self._weights)
-            if not is_relaxed and self._allows_fractions and any(block.is_full for block in blocks.values()):
+            is_coarse = any(block.is_full for block in blocks.values())
+            if is_coarse and not is_relaxed and not self._overloads_may_pay:
                 is_relaxed = True
                 self._descend(master, max(gap / 2, _RELAXED_GAP), _MOST_OF_GAP, whole=False, is_rough=True)
             seconds = max(self._end_s - time.monotonic(), 0.0)
-            trial, bound = (
-                master.choice(blocks, gap / 4, seconds) or master.optimum(best or self._rounds[-1], whole=True)[:2]
-            )
+            tries_all = is_coarse and self._overloads_may_pay and variables.choice_count <= _FEW_CHOICES
+            chosen = None if tries_all else master.choice(blocks, gap / 4, seconds)
+            trial, bound = chosen or master.optimum(best or self._rounds[-1], whole=True)[:2]
             self._bound = max(self._bound, bound)
             is_known = self._is_known(master, trial)
             if not is_known:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from copy import copy
+from math import prod
 from typing import NamedTuple
 
 import numpy as np
@@ -65,6 +66,11 @@ class Variables:
     @property
     def start(self) -> FloatArray:
         return np.asarray(self.existing.clip(self.low, self.high))
+
+    @property
+    def choice_count(self) -> int:
+        """The combinations of modules within their bounds."""
+        return prod(round(count) + 1 for count in (self._modules(self.high) - self._modules(self.low))[self.is_whole])
 
     def _add_rows(self, rows: Sequence[Row]) -> None:
         sided: list[FloatArray] = []

@@ -233,13 +233,15 @@ def test_the_plan_secures_just_the_outages_of_its_own_market(seed, monkeypatch):
     assert_is_the_best_plan(*radial_study(seed))
 
 
-@pytest.mark.sample(1, keep=[0, 3])
+@pytest.mark.sample(1, keep=[0, 3, 6])
 @pytest.mark.parametrize("seed", range(16))
 @pytest.mark.parametrize("drawn", [random_study, radial_study])
 def test_the_plan_is_the_best_if_overloads_are_cheap(drawn, seed, monkeypatch):
     """Power costs 10 to 90, so overloads pay in some plans at the lower prices, and only replace shedding at 500."""
     if seed % 4 > 1:
         monkeypatch.setattr(search, "_OUTLINED_BRANCHES", 1)
+    if seed % 4 == 3:
+        monkeypatch.setattr(search, "_FEW_CHOICES", 0)
     case, keys, choices = drawn(seed)
     assert_is_the_best_plan(case, keys | {"violation_price": (10, 25, 500)[seed % 3]}, choices)
 
