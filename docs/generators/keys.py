@@ -139,6 +139,11 @@ class _Tables:
         """Return the table of these keys for a page of the reference."""
         return table(["Key", "Meaning"], self._rows(page, keys, prefix))
 
+    def section(self, page: str, key: Key) -> str:
+        """Return the table of the keys inside a section."""
+        self._shown[tuple((inner.name, inner.meaning) for inner in key.inner)] = (f"[`{key.name}`]({page}.md)", key)
+        return self.table(page, key.inner)
+
     def _rows(self, page: str, keys: Iterable[Key], prefix: str) -> Iterator[list[str]]:
         for key in keys:
             name, meaning = key.row(prefix)
@@ -161,7 +166,7 @@ def key_tables() -> dict[str, str]:
     tables = _Tables()
     found = {
         "store-keys": _stores([scenario.pop(name) for name in STORE_KEYS]),
-        "series-keys": tables.table("input", scenario.pop("series").inner),
+        "series-keys": tables.section("input", scenario.pop("series")),
     }
     candidates = scenario.pop("candidates")
     of_sizes = tuple(key for key in candidates.inner if key not in scenario["changes"].inner)

@@ -126,6 +126,11 @@ REAL_RUNS = (
     Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
     Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
     Run("feeder_chains --feeders 2 --households 1", "PASS  each run is verified"),
+    Run(
+        "pathways --days 1 --buses 6 --workers 1 --pypsa-s 600",
+        "PASS  the search resumes after a kill.*\nPASS  the cost is PyPSA's",
+        "as fast as|memory",
+    ),
     Run("many_regions --regions 3", "PASS  both runs are verified"),
     Run(
         "many_regions --ray --regions 2 --committee 2 --actors 2 --intervals 2",
