@@ -67,6 +67,11 @@ def inverters_of(grid: Grid, data: ReactiveData, bus_ids: Sequence[str]) -> tupl
     return tuple(Inverter(*resource, *control) for resource in resources if (control := _control(data, resource[0])))
 
 
+def controlled_names(data: ReactiveData) -> set[str]:
+    """Return the units and stores that are inverters if they lie in a feeder."""
+    return {*data.curves, *data.ranges, *(name for name, unit in data.units.items() if unit.regulates)}
+
+
 def _control(data: ReactiveData, name: str) -> tuple[Control, tuple[int, ...], tuple[int, ...]] | None:
     unit = data.units.get(name, UnitData.fixed(0.0))
     if curve := data.curves.get(name):

@@ -5,8 +5,9 @@ A part that lies between several such buses is no feeder. Its voltages depend on
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import accumulate, chain, pairwise
 
 import numpy as np
 
@@ -14,7 +15,7 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.ac.circuit import Circuit
-from topology.ac.feeder_controls import inverters_of, taps_of
+from topology.ac.feeder_controls import controlled_names, inverters_of, taps_of
 from topology.ac.feeder_loads import load_model_of
 from topology.ac.power_flow import MOST_VAR_PER_W, controls, demand_mvar, netted_loads, with_netted_loads
 from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
@@ -77,16 +78,15 @@ def market_network(grid: Grid, convention: Convention | None = None, outside: Co
 def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
     """Return the `market_network` of a grid that differs from the network's own only in its reactive demand."""
     assert grid.voltage is not None, "the market keeps voltages"
-    data, joined, feeders = grid.voltage, controls(without_terminals(grid), grid.voltage), []
-    stores_at = grouped((store.bus, (place, name)) for place, (name, store) in enumerate(data.stores.items()))
-    for one in network.feeders:
-        own = _only_buses(grid, one.bus_ids)
-        stores = [name for _, name in sorted(store for bus in one.bus_ids for store in stores_at.get(bus, ()))]
-        own_data = _data_of(own, stores, data)
-        inverters = inverters_of(own, own_data, one.bus_ids)
-        fixed_var, var_per_w = _reactive(own, own_data, inverters, own.buses)
-        held_pu = round(joined[one.bus_ids[0]].voltage_pu * (1 << PU_BITS))
-        feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w, inverters=inverters))
+    data = grid.voltage
+    joined = controls(without_terminals(grid), data)
+    buses = [[grid.buses[grid.bus_position[bus]] for bus in feeder.bus_ids] for feeder in network.feeders]
+    inverters = [*_inverters(grid, data, network.feeders)]
+    reactive = _reactive(grid, data, chain.from_iterable(inverters), buses)
+    feeders = []
+    for feeder, own, (fixed_var, var_per_w) in zip(network.feeders, inverters, reactive, strict=True):
+        held_pu = round(joined[feeder.bus_ids[0]].voltage_pu * (1 << PU_BITS))
+        feeders.append(replace(feeder, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w, inverters=own))
     return network.with_feeders(feeders)
 
 
@@ -276,7 +276,7 @@ def _feeder(
 
     grid = _only_buses(grid, circuit.bus_ids)
     inverters = inverters_of(grid, data, circuit.bus_ids)
-    fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
+    [(fixed_var, var_per_w)] = _reactive(grid, data, inverters, [buses])
     on_bus = {terminal.id: terminal.bus for terminal in grid.terminals}
     limits_pu = np.array([data.market_limits_pu(on_bus.get(bus.id, bus.id)) for bus in buses]).T
     checked_pu = np.array([data.bus(on_bus.get(bus.id, bus.id)).min_voltage_pu for bus in buses])
@@ -326,34 +326,44 @@ def _only_buses(grid: Grid, bus_ids: Sequence[str]) -> Grid:
     return replace(grid, buses=buses, resources=tuple(grid.resources[place] for place in places))
 
 
-def _data_of(grid: Grid, stores: Sequence[str], data: ReactiveData) -> ReactiveData:
-    """Return the data with the units, stores and demands of one feeder alone, because `_reactive` copies these."""
-    units = (*(unit.id for unit in grid.resources), *stores)
-    return replace(
-        data,
-        units={name: data.units[name] for name in units if name in data.units},
-        stores={name: data.stores[name] for name in stores},
-        demand_mw={bus.id: data.demand_mw[bus.id] for bus in grid.buses if bus.id in data.demand_mw},
-    )
+def _inverters(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder]) -> Iterator[tuple[Inverter, ...]]:
+    """Yield the inverters of each feeder. Most have none, and their units need no closer look."""
+    names = controlled_names(data)
+    stores = [store for name, store in data.stores.items() if name in names]
+    stores_at = grouped((store.bus, place) for place, store in enumerate(stores))
+    controlled = {unit.bus for unit in grid.resources if unit.id in names} | stores_at.keys()
+    for feeder in feeders:
+        if controlled.isdisjoint(feeder.bus_ids[1:]):
+            yield ()
+            continue
+        places = sorted(place for bus in feeder.bus_ids for place in stores_at.get(bus, ()))
+        own_data = replace(data, stores={stores[place].id: stores[place] for place in places})
+        yield inverters_of(_only_buses(grid, feeder.bus_ids), own_data, feeder.bus_ids)
 
 
 def _reactive(
-    grid: Grid, data: ReactiveData, inverters: Sequence[Inverter], buses: Sequence[Bus]
-) -> tuple[IntArray, IntArray]:
-    """Return a feeder's `fixed_var` and `var_per_w`."""
+    grid: Grid, data: ReactiveData, inverters: Iterable[Inverter], feeders: Sequence[Sequence[Bus]]
+) -> Iterator[tuple[IntArray, IntArray]]:
+    """Yield the `fixed_var` and `var_per_w` of each feeder, given its buses. One pass serves all feeders."""
+    buses = [*chain.from_iterable(feeders)]
+    rows = [slice(*ends) for ends in pairwise(accumulate(map(len, feeders), initial=0))]
     data = with_netted_loads(buses, data)
     idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
     varying = {inverter.id: UnitData.fixed(0.0) for inverter in inverters}
     own = {bus.id for bus in buses}
     stores = {name: store for name, store in data.stores.items() if store.bus in own}
     joined = controls(grid, replace(data, units=data.units | varying, stores=stores))
-    units_mvar = np.array([0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])])
+    units_mvar = np.array([joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses])
+    units_mvar[[row.start for row in rows]] = 0.0  # The units at a head have no effect.
     # The schedule of a load includes the conductance of its bus, which takes no reactive power.
     per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])
     fixed_mvar = units_mvar - idle_mvar + per_mw * shunt_mw
     sites, of_sites = _load_sites(buses)
     per_mw[sites] = per_mw[of_sites]
-    return _whole(grid, buses, fixed_mvar * W_PER_MW), _whole(grid, buses, per_mw * (1 << RATIO_BITS))
+    scaled = np.array([fixed_mvar * W_PER_MW, per_mw * (1 << RATIO_BITS)])
+    for row in rows:
+        fixed_var, var_per_w = _whole(grid, buses[row], scaled[:, row])
+        yield fixed_var, var_per_w
 
 
 def _whole(grid: Grid, buses: Sequence[Bus], values: FloatArray) -> IntArray:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import chain, repeat, zip_longest
 from typing import Any
 
@@ -77,8 +77,8 @@ class Holders[Name: Hashable]:
         """Return all programs of an actor."""
         return tuple(self._names_at[place])
 
-    def answers(self, places: Iterable[int], calls: Callable[[int], Iterable[Any]], remedy: str) -> list[Any]:
-        """Return the results of remote calls in any order. `calls` starts those of one of the `handles`, one by one.
+    def answers(self, places: Iterable[int], calls: Callable[[int], Iterable[Any]], remedy: str) -> Iterator[Any]:
+        """Yield the results of remote calls as they arrive. `calls` starts those of one of the `handles`, one by one.
 
         If an actor is lost, all its calls are made again, so an answer can come twice.
         Raises the errors of the calls, and ServiceError with the `remedy` if an actor is lost again and again.
@@ -90,12 +90,11 @@ class Holders[Name: Hashable]:
         turns = zip_longest(*(zip(calls(place), repeat(place)) for place in places))
         running = dict(filter(None, chain.from_iterable(turns)))
         losses = [0] * len(self.handles)
-        answers = []
         while running:
             [reference], _ = ray.wait([*running])
             place = running.pop(reference)
             try:
-                answers.append(ray.get(reference))
+                yield ray.get(reference)
             except RayTaskError as error:
                 raise error.cause from None
             except RayError as error:
@@ -110,7 +109,6 @@ class Holders[Name: Hashable]:
                 self.handles[place] = self._started(cpus=0)
                 running = {other: at for other, at in running.items() if at != place}
                 running |= dict.fromkeys(calls(place), place)
-        return answers
 
     def close(self) -> None:
         import ray
