@@ -60,6 +60,8 @@ if TYPE_CHECKING:
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 _ADDITIONS = ("changes", "feeders", "candidates")
 _READ_SIZES = ("extendable", "sizes")
+_TABLES_IN_MEMORY_BYTES = 64 << 20
+"""Decoding a small table takes as long as writing it. Large ones are read again, so that they are not held twice."""
 
 
 class StudyWarning(DiagnosticWarning):
@@ -384,7 +386,7 @@ class Study:
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
-            folder = StudyFolder(Path(path))
+            folder = StudyFolder(Path(path), memory_bytes=_TABLES_IN_MEMORY_BYTES)
             run_study(scenario, self.case, folder, inputs, made_from, tasks)
             return folder.result()
 

@@ -13,7 +13,8 @@ import pyarrow.parquet as pq
 import pytest
 
 import gridaccord as ga
-from gridaccord.studies.study_folder.parquet import content_of, frames_of
+from gridaccord.studies.study_folder.folder import StudyFolder
+from gridaccord.studies.study_folder.parquet import arrow_table, content_of, frames_of, table_in
 from gridaccord.studies.study_folder.part import Part
 from tests.gridaccord.studies.study_folder.support import parts_of, stored, two_towns
 
@@ -40,6 +41,23 @@ def test_parts_read_back_as_the_whole_simulation(tmp_path: Path, keys: dict[str,
         if name != "regions":
             pd.testing.assert_frame_equal(Part.of(result).tables[name], frame, check_like=True)
     assert repr(result.ac) == repr(whole.ac)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("memory_bytes", [2_000, 1 << 20], ids=["some tables", "all tables"])
+def test_tables_in_memory_give_the_same_result_as_their_files(tmp_path: Path, memory_bytes: int) -> None:
+    parts = parts_of(ga.example("five_buses", security="n-1"), ac=True)
+    folder = StudyFolder(tmp_path, memory_bytes=memory_bytes)
+    folder.begin("five buses", {}, len(parts), resume=False)
+    for number, part in enumerate(parts):
+        folder.keep(number, part)
+    folder.finish()
+    tables = Part.of(folder.result()).tables
+    for name, frame in Part.of(ga.read_study(tmp_path)).tables.items():
+        pd.testing.assert_frame_equal(tables[name], frame, check_exact=True)
+    (tmp_path / "tables/flows/0000.parquet").write_bytes(b"damaged")
+    with pytest.raises(ga.GridAccordError, match="missing or damaged"):
+        folder.table("flows")
 
 
 @pytest.mark.slow
@@ -92,6 +110,7 @@ def test_a_later_format_and_another_folder_are_refused(tmp_path: Path) -> None:
     "columns",
     [
         pd.Index(["north", "süd 'a', \"b\""], name="bus"),
+        pd.Index(["north", "süd 'a', \"b\""], name="region"),
         pd.Index(["north", "time"]),
         pd.Index([1, 2]),
         pd.MultiIndex.from_tuples([("cost", "north"), ("rent", "o'clock")], names=["quantity", "region"]),
@@ -100,8 +119,8 @@ def test_a_later_format_and_another_folder_are_refused(tmp_path: Path) -> None:
 def test_a_wide_frame_is_stored_as_pandas_would_store_it(columns):
     times = pd.DatetimeIndex(["2030-03-31 01:00", "2030-03-31 03:00"], tz="Europe/Berlin", name="time")
     frame = pd.DataFrame([[1.5, np.nan], [-2.0, 3.0]], times, columns)
-    content = content_of(frame)
+    content = content_of(arrow_table(frame))
     assert (
         pq.read_schema(pa.BufferReader(content)).pandas_metadata == pa.Table.from_pandas(frame).schema.pandas_metadata
     )
-    pd.testing.assert_frame_equal(frames_of([content])[0], pa.Table.from_pandas(frame).to_pandas())
+    pd.testing.assert_frame_equal(frames_of([table_in(content)])[0], pa.Table.from_pandas(frame).to_pandas())
