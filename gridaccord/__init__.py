@@ -24,10 +24,10 @@ cli/         the command `gridaccord`
 __main__     `python -m gridaccord`
 """
 
-from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.garbage import import_without_collections
 from gridaccord_base.shadowing import check_packages
 
 __all__ = [
@@ -170,7 +170,7 @@ else:
     def __getattr__(name: str) -> Any:
         if name not in _HOMES:
             raise AttributeError(f"module 'gridaccord' has no attribute {name!r}")
-        return getattr(import_module(_HOMES[name]), name)
+        return getattr(import_without_collections(_HOMES[name]), name)
 
     def __dir__() -> list[str]:
         return __all__

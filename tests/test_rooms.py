@@ -139,6 +139,28 @@ def test_a_study_with_one_worker_loads_no_ray_and_no_chain(tmp_path, options) ->
 
 
 @pytest.mark.slow
+def test_a_study_in_memory_loads_nothing_of_runs_commands_or_folders() -> None:
+    loaded = modules_after_import("gridaccord", then="gridaccord.example('five_buses').simulate()")
+    assert "gridaccord.simulation.result" in loaded
+    own = {"gridaccord.runs", "gridaccord.studies.study_folder.folder", "coordinator.market.tree.session"}
+    assert not loaded & (CHAINS | own | {"networkx", "pyarrow.parquet", "rich", "typer"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("before", "check"),
+    [
+        ("pass", "gc.isenabled() and not gc.get_freeze_count()"),
+        ("gc.disable()", "not gc.isenabled()"),
+        ("gc.freeze()", "gc.isenabled() and gc.get_freeze_count()"),
+    ],
+)
+def test_the_first_use_of_a_name_leaves_the_garbage_collector_as_it_was(before: str, check: str) -> None:
+    loaded = modules_after_import("gc", "gridaccord", then=f"{before}; gridaccord.Diagnostic; assert {check}")
+    assert "gridaccord_base.diagnostics" in loaded
+
+
+@pytest.mark.slow
 def test_clear_loads_no_node_no_chain_and_no_data_frames() -> None:
     arguments = ["clear", str(ROOT / "examples/five_buses/grid")]
     loaded = modules_after_import("gridaccord.cli", then=f"gridaccord.cli.app({arguments}, standalone_mode=False)")

@@ -5,14 +5,15 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from os import PathLike
 from pathlib import Path
-
-import pyarrow as pa
+from typing import TYPE_CHECKING
 
 from gridaccord.ledgers.errors import RunError
-from gridaccord.runs.results import tables
 from gridaccord.scenario import scenario
 from topology import case_files
 from topology.grid import Case
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 AnyPath = str | PathLike[str]
 
@@ -32,6 +33,8 @@ def read_scenario(path: AnyPath) -> scenario.Scenario:
 
 def read_tables(run: AnyPath | None = None, *, folder: AnyPath | None = None) -> dict[str, pa.Table]:
     """Return each table of a run by its name. `run`, or `folder`, is the run's folder or the folder `tables` in it."""
+    from gridaccord.runs.results import tables
+
     run = folder if run is None else run
     if run is None or folder not in (None, run):
         raise TypeError("read_tables() takes the folder of one run")

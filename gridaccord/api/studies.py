@@ -19,7 +19,6 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
-from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of, graph_source
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS, stores_of
@@ -33,11 +32,8 @@ from gridaccord.simulation.result import StudyInput, StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
 from gridaccord.studies import codes
-from gridaccord.studies.adequacy.inputs import WeatherSource
-from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.accuracy import with_cost_errors
 from gridaccord.studies.parts.inputs import Inputs, SentScenario
-from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import (
@@ -53,7 +49,10 @@ from topology.grid import Case
 from topology.series import Actual
 
 if TYPE_CHECKING:
+    from gridaccord.api.running import RunListener, RunResult
     from gridaccord.simulation.environment import Agents, MarketEnv
+    from gridaccord.studies.adequacy.inputs import WeatherSource
+    from gridaccord.studies.adequacy.result import Adequacy
     from gridaccord.studies.benefit.result import Benefit
     from gridaccord.studies.sizing.result import Sizing
 
@@ -321,6 +320,8 @@ class Study:
         Without `strategies`, those of the latest `simulate` start anew; `{}` means none. `address="auto"` uses the Ray
         cluster that is running. If there is none, the run warns, and starts its own on this machine.
         """
+        from gridaccord.api.running import run
+
         rule = self._rule(pricing)
         used = {Option.CHAINS: True, Option.OTHER_PRICING: rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(rule)}`"})
@@ -383,6 +384,7 @@ class Study:
 
     def _as_tasks(self, scenario: Scenario, inputs: Inputs, output: AnyPath | None, tasks: TaskOptions) -> StudyResult:
         from gridaccord.studies.parts.jobs import run_study
+        from gridaccord.studies.study_folder.folder import StudyFolder
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:

@@ -5,6 +5,7 @@ after a wrong option.
 
 strict_check    stops a strict command before it has a result
 audit_progress  shows the progress of an audit
+task_options    the options of commands that run tasks
 consortium/     commands that create and operate a consortium
 accounts/       commands for payments, bills and contracts
 proofs/         commands that check a ledger, or prove a fact in it

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, TaskOptions, Workers
+from gridaccord.cli.task_options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.json_text import json_text
 

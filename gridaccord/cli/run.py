@@ -14,12 +14,12 @@ import typer
 
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
+from gridaccord.cli.task_options import INTERRUPTED, Address, NewFolder, PartDays, Workers
 from gridaccord.runs.results.events import event_diagnostics
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, PartDays, Workers
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, restored

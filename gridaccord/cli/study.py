@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord.cli.task_options import INTERRUPTED, Address, NewFolder, PartDays, Workers
 from gridaccord.screen import (
     Details,
     Section,
@@ -22,7 +23,7 @@ from gridaccord.screen import (
     whole,
 )
 from gridaccord.studies.codes import CHEAPER_OPTIMUM
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, PartDays, TaskOptions, Workers
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, without
 from gridaccord_base.json_text import json_text

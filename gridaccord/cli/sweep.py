@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, Workers
+from gridaccord.cli.task_options import INTERRUPTED, Address, NewFolder, Workers
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     note_texts,

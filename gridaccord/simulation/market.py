@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from coordinator.interval.statements.topics import Interval, message_interval
 from coordinator.market.central import CentralSolution, solve_central
@@ -20,13 +21,15 @@ from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.tree.layout import Tree
-from coordinator.market.tree.session import TreeSession
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation import money
 from topology.grid import Grid
 from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder
 from topology.regions import RegionCut
 from topology.varying import Values, of_network, varied_grid
+
+if TYPE_CHECKING:
+    from coordinator.market.tree.session import TreeSession
 
 
 class RegionalMarket:
@@ -51,11 +54,13 @@ class RegionalMarket:
         self.rules = rules or MarketRules()
         self._unit = money.LARGER_UNIT if money.needs_larger_unit(self.rules) else 1
         in_rounds = self.rules if self._unit == 1 else money.rules_in_larger_unit(self.rules)
-        self._session = (
-            CouplingSession(cut, in_rounds, asset=asset, seed=seed)
-            if groups is None
-            else TreeSession(cut, in_rounds, groups, asset=asset, seed=seed)
-        )
+        self._session: CouplingSession | TreeSession
+        if groups is None:
+            self._session = CouplingSession(cut, in_rounds, asset=asset, seed=seed)
+        else:
+            from coordinator.market.tree import session
+
+            self._session = session.TreeSession(cut, in_rounds, groups, asset=asset, seed=seed)
         self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
         self.network = cut.network

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from functools import cached_property, partial
@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 import pandas as pd
-from rich.console import Console
-from rich.progress import track
 
 from coordinator.commitment.stage import Say, quiet
 from coordinator.market.clearing import loss_and_voltage_prices
@@ -366,9 +364,8 @@ def finished(simulation: Simulation, *, ac: bool = False, say: Say = quiet) -> S
     """Run all intervals of a new simulation. Raises the errors of `Simulation.step`, with the `result` so far."""
     count = len(simulation.setting.market.intervals)
     history = Recorder(simulation, ac=ac, say=say)
-    is_quiet = count < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     try:
-        for _ in track(range(count), "simulating", console=Console(stderr=True), disable=is_quiet):
+        for _ in _with_progress(range(count)):
             history.add(simulation.step())
     except GridAccordError as error:
         if history.count:
@@ -376,6 +373,16 @@ def finished(simulation: Simulation, *, ac: bool = False, say: Say = quiet) -> S
             error.add_note(f"The attribute `result` of this error has the first {history.count} of {count} intervals.")
         raise
     return _whole_result(simulation, history)
+
+
+def _with_progress(numbers: range) -> Iterable[int]:
+    """Return the numbers of the intervals. In a terminal, a long simulation shows a bar while it takes them."""
+    if len(numbers) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty():
+        return numbers
+    from rich.console import Console
+    from rich.progress import track
+
+    return track(numbers, "simulating", console=Console(stderr=True))
 
 
 def _whole_result(simulation: Simulation, history: Recorder) -> StudyResult:

@@ -15,6 +15,7 @@ from gridaccord_base.json_text import json_text
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.imports.pandapower_tables import Element, unwrapped
+from topology.series import Series
 
 _CLOCK = ZoneInfo("Europe/Berlin")
 _TIME = "time"
@@ -113,7 +114,8 @@ def _times(labels: tuple[str, ...]) -> tuple[str, ...]:
             moment = datetime.combine(days[day], clock[of_day], zone)
             moments.append(moment.replace(fold=1) if label in seen else moment)
             seen.add(label)
-        steps_s = np.unique(np.diff([moment.timestamp() for moment in moments]))
-        if len(steps_s) <= 1 and (steps_s > 0).all():
-            return tuple(moment.isoformat() for moment in moments)
+        times = tuple(moment.isoformat() for moment in moments)
+        steps_s = set(Series(times).steps_s)
+        if len(steps_s) <= 1 and all(step_s > 0 for step_s in steps_s):
+            return times
     raise ValueError("their times have unequal steps")

@@ -10,7 +10,7 @@ import pytest
 
 import gridaccord as ga
 from actors.cluster import connection
-from gridaccord.api import studies
+from gridaccord.api import running, studies
 from gridaccord.studies.sweep.columns import table_of
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
@@ -98,7 +98,7 @@ def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
 
     monkeypatch.delenv("RAY_ADDRESS", raising=False)
     monkeypatch.setattr(connection, "connect", connect)
-    monkeypatch.setattr(studies, "run", lambda scenario, *_, **__: scenario)
+    monkeypatch.setattr(running, "run", lambda scenario, *_, **__: scenario)
     study = ga.example("five_buses")
     study.simulate({"steam": Markup()})
     with pytest.warns(studies.StudyWarning, match="no Ray cluster is running") as caught:
@@ -110,7 +110,7 @@ def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
 
 @pytest.mark.slow
 def test_the_scenario_of_a_run_carries_the_objects_through_its_file(monkeypatch, tmp_path):
-    monkeypatch.setattr(studies, "run", lambda scenario, *_, **__: scenario)
+    monkeypatch.setattr(running, "run", lambda scenario, *_, **__: scenario)
     study = ga.example("five_buses", hours=2, stores=[Boiler(name="hot", bus="mill")])
     result = study.simulate({"steam": Markup(3)})
     (tmp_path / "run.yaml").write_text(study.run().resolved)
