@@ -24,7 +24,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS, stores_of
 from gridaccord.scenario.market_checks import store_aliases
 from gridaccord.scenario.packing import plain
-from gridaccord.scenario.scenario import STORE_KEYS, HeldCase, Scenario, resolved_paths
+from gridaccord.scenario.scenario import PACE_KEYS, STORE_KEYS, HeldCase, Scenario, resolved_paths
 from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 _ADDITIONS = ("changes", "feeders", "candidates")
 _READ_SIZES = ("extendable", "sizes")
+_TIMEOUTS = {"market": {"step_s", "absent_s"}} | {key: {"delay_ms", "heartbeat_ms"} for key in PACE_KEYS}
 _TABLES_IN_MEMORY_BYTES = 64 << 20
 """Decoding a small table takes as long as writing it. Large ones are read again, so that they are not held twice."""
 
@@ -100,7 +101,7 @@ class Study:
             unchanged = {"series": (), "demand_factor": 1.0, **dict.fromkeys(_ADDITIONS, ())}
             bare = source.model_copy(update={**reading, **sizing, **unchanged})
             case = bare.with_extendable_sizes(bare.read_bare_case())
-            document, held = source.model_dump(mode="json"), source.held_case and case
+            document, held = _document_of(source), source.held_case and case
         else:
             case = case_of(source, **reading, sizes=sized.extendable_sizes)
             held = None if isinstance(source, str | PathLike) else case
@@ -352,7 +353,7 @@ class Study:
 
     def _document_with(self, strategies: Mapping[Owner, object]) -> dict[str, Any]:
         """Return the keys of the scenario, in which these strategies replace those of the same units."""
-        document = self.scenario.model_dump(mode="json")
+        document = _document_of(self.scenario)
         aliases = store_aliases(self.case, stores_of(self.scenario, self.case))
         replaced = {aliases.get(unit, unit) for unit in units_of(strategies)}
         for entry in document["strategies"]:
@@ -411,6 +412,16 @@ class Study:
 
     def _warn(self, diagnostics: Sequence[Diagnostic]) -> None:
         StudyWarning.issue(self.scenario.name, diagnostics, stacklevel=3)
+
+
+def _document_of(scenario: Scenario) -> dict[str, Any]:
+    """Return the keys of a scenario, without the timeouts that it does not state. A run must choose those itself."""
+    document = scenario.model_dump(mode="json")
+    for key, timeouts in _TIMEOUTS.items():
+        stated = getattr(scenario, key).model_fields_set if key in scenario.model_fields_set else set()
+        for name in timeouts - stated:
+            del document[key][name]
+    return document
 
 
 def _spreading(tasks: TaskOptions) -> AbstractContextManager[None]:

@@ -11,6 +11,7 @@ import pytest
 import gridaccord as ga
 from actors.cluster import connection
 from gridaccord.api import running, studies
+from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.studies.sweep.columns import table_of
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
@@ -115,6 +116,17 @@ def test_the_scenario_of_a_run_carries_the_objects_through_its_file(monkeypatch,
     result = study.simulate({"steam": Markup(3)})
     (tmp_path / "run.yaml").write_text(study.run().resolved)
     assert ga.Study(tmp_path / "run.yaml").simulate().payments.equals(result.payments)
+
+
+def test_the_run_of_a_study_waits_for_slow_machines_and_keeps_stated_timeouts(monkeypatch):
+    monkeypatch.setattr(running, "run", lambda scenario, *_, **__: with_patience(scenario, 1))
+    for study in (ga.example("five_buses"), ga.Study(frames())):
+        plain = study.run()
+        assert (plain.pace.heartbeat_ms, plain.hub_pace.delay_ms, plain.market.step_s) == (15_000, 2_000, 86_400)
+    study = ga.example("five_buses", pace={"delay_ms": 200}, market={"step_s": 15})
+    stated = ga.Study(study.scenario, seed=2).run()
+    assert (stated.pace.delay_ms, stated.pace.heartbeat_ms) == (200, 15_000)
+    assert (stated.market.step_s, stated.market.absent_s) == (15, 86_400)
 
 
 @pytest.mark.slow
