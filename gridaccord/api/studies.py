@@ -218,13 +218,12 @@ class Study:
         machine. One year, or `workers=1`, needs no Ray. The folder `output` keeps each round, so that `resume` can
         continue there, and gets the page `plan.html`. `Study(result.scenario)` has the chosen sizes.
         """
-        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.sizing.choosing import choose_sizes
 
         self._check_resumable(output, resume=resume)
         tasks = TaskOptions(_say_in_terminal, address, workers, resume)
         folder = None if output is None else Path(output)
-        result = choose_sizes(self.scenario, self.case, folder, tasks, weather, write_plan)
+        result = choose_sizes(self.scenario, self.case, folder, tasks, weather, _write_plan)
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
         return result
@@ -252,8 +251,6 @@ class Study:
         With `sizes` and without `changes`, it is to build these sizes.
         The other arguments are those of `simulate`.
         """
-        from gridaccord.report.compare.benefit import write_benefit
-        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
@@ -269,9 +266,11 @@ class Study:
                 weather=weather,
                 costs=costs,
                 take_out=take_out,
-                write_page=None if output is None else write_plan,
+                write_page=None if output is None else _write_plan,
             )
         if output is not None:
+            from gridaccord.report.compare.benefit import write_benefit
+
             write_benefit(result, Path(output))
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
@@ -422,6 +421,13 @@ def _document_of(scenario: Scenario) -> dict[str, Any]:
         for name in timeouts - stated:
             del document[key][name]
     return document
+
+
+def _write_plan(sizing: Sizing, folder: Path) -> None:
+    # Pages import the readers of ledgers, which takes longer than a small study.
+    from gridaccord.report.compare.plan import write_plan
+
+    write_plan(sizing, folder)
 
 
 def _spreading(tasks: TaskOptions) -> AbstractContextManager[None]:
