@@ -19,13 +19,12 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
-from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of, graph_source
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS, stores_of
 from gridaccord.scenario.market_checks import store_aliases
 from gridaccord.scenario.packing import plain
-from gridaccord.scenario.scenario import STORE_KEYS, HeldCase, Scenario, resolved_paths
+from gridaccord.scenario.scenario import PACE_KEYS, STORE_KEYS, HeldCase, Scenario, resolved_paths
 from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
@@ -33,11 +32,8 @@ from gridaccord.simulation.result import StudyInput, StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
 from gridaccord.studies import codes
-from gridaccord.studies.adequacy.inputs import WeatherSource
-from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.accuracy import with_cost_errors
 from gridaccord.studies.parts.inputs import Inputs, SentScenario
-from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import (
@@ -53,13 +49,19 @@ from topology.grid import Case
 from topology.series import Actual
 
 if TYPE_CHECKING:
+    from gridaccord.api.running import RunListener, RunResult
     from gridaccord.simulation.environment import Agents, MarketEnv
+    from gridaccord.studies.adequacy.inputs import WeatherSource
+    from gridaccord.studies.adequacy.result import Adequacy
     from gridaccord.studies.benefit.result import Benefit
     from gridaccord.studies.sizing.result import Sizing
 
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 _ADDITIONS = ("changes", "feeders", "candidates")
 _READ_SIZES = ("extendable", "sizes")
+_TIMEOUTS = {"market": {"step_s", "absent_s"}} | {key: {"delay_ms", "heartbeat_ms"} for key in PACE_KEYS}
+_TABLES_IN_MEMORY_BYTES = 64 << 20
+"""Decoding a small table takes as long as writing it. Large ones are read again, so that they are not held twice."""
 
 
 class StudyWarning(DiagnosticWarning):
@@ -99,7 +101,7 @@ class Study:
             unchanged = {"series": (), "demand_factor": 1.0, **dict.fromkeys(_ADDITIONS, ())}
             bare = source.model_copy(update={**reading, **sizing, **unchanged})
             case = bare.with_extendable_sizes(bare.read_bare_case())
-            document, held = source.model_dump(mode="json"), source.held_case and case
+            document, held = _document_of(source), source.held_case and case
         else:
             case = case_of(source, **reading, sizes=sized.extendable_sizes)
             held = None if isinstance(source, str | PathLike) else case
@@ -216,13 +218,12 @@ class Study:
         machine. One year, or `workers=1`, needs no Ray. The folder `output` keeps each round, so that `resume` can
         continue there, and gets the page `plan.html`. `Study(result.scenario)` has the chosen sizes.
         """
-        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.sizing.choosing import choose_sizes
 
         self._check_resumable(output, resume=resume)
         tasks = TaskOptions(_say_in_terminal, address, workers, resume)
         folder = None if output is None else Path(output)
-        result = choose_sizes(self.scenario, self.case, folder, tasks, weather, write_plan)
+        result = choose_sizes(self.scenario, self.case, folder, tasks, weather, _write_plan)
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
         return result
@@ -250,8 +251,6 @@ class Study:
         With `sizes` and without `changes`, it is to build these sizes.
         The other arguments are those of `simulate`.
         """
-        from gridaccord.report.compare.benefit import write_benefit
-        from gridaccord.report.compare.plan import write_plan
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
@@ -267,9 +266,11 @@ class Study:
                 weather=weather,
                 costs=costs,
                 take_out=take_out,
-                write_page=None if output is None else write_plan,
+                write_page=None if output is None else _write_plan,
             )
         if output is not None:
+            from gridaccord.report.compare.benefit import write_benefit
+
             write_benefit(result, Path(output))
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
@@ -319,6 +320,8 @@ class Study:
         Without `strategies`, those of the latest `simulate` start anew; `{}` means none. `address="auto"` uses the Ray
         cluster that is running. If there is none, the run warns, and starts its own on this machine.
         """
+        from gridaccord.api.running import run
+
         rule = self._rule(pricing)
         used = {Option.CHAINS: True, Option.OTHER_PRICING: rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(rule)}`"})
@@ -349,7 +352,7 @@ class Study:
 
     def _document_with(self, strategies: Mapping[Owner, object]) -> dict[str, Any]:
         """Return the keys of the scenario, in which these strategies replace those of the same units."""
-        document = self.scenario.model_dump(mode="json")
+        document = _document_of(self.scenario)
         aliases = store_aliases(self.case, stores_of(self.scenario, self.case))
         replaced = {aliases.get(unit, unit) for unit in units_of(strategies)}
         for entry in document["strategies"]:
@@ -381,10 +384,11 @@ class Study:
 
     def _as_tasks(self, scenario: Scenario, inputs: Inputs, output: AnyPath | None, tasks: TaskOptions) -> StudyResult:
         from gridaccord.studies.parts.jobs import run_study
+        from gridaccord.studies.study_folder.folder import StudyFolder
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
-            folder = StudyFolder(Path(path))
+            folder = StudyFolder(Path(path), memory_bytes=_TABLES_IN_MEMORY_BYTES)
             run_study(scenario, self.case, folder, inputs, made_from, tasks)
             return folder.result()
 
@@ -407,6 +411,23 @@ class Study:
 
     def _warn(self, diagnostics: Sequence[Diagnostic]) -> None:
         StudyWarning.issue(self.scenario.name, diagnostics, stacklevel=3)
+
+
+def _document_of(scenario: Scenario) -> dict[str, Any]:
+    """Return the keys of a scenario, without the timeouts that it does not state. A run must choose those itself."""
+    document = scenario.model_dump(mode="json")
+    for key, timeouts in _TIMEOUTS.items():
+        stated = getattr(scenario, key).model_fields_set if key in scenario.model_fields_set else set()
+        for name in timeouts - stated:
+            del document[key][name]
+    return document
+
+
+def _write_plan(sizing: Sizing, folder: Path) -> None:
+    # Pages import the readers of ledgers, which takes longer than a small study.
+    from gridaccord.report.compare.plan import write_plan
+
+    write_plan(sizing, folder)
 
 
 def _spreading(tasks: TaskOptions) -> AbstractContextManager[None]:
