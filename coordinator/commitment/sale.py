@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
 from coordinator.commitment.disclosure import RegionDay, disclose
-from coordinator.commitment.model import Powers
+from coordinator.commitment.model import Plan, Powers
 from coordinator.commitment.outcome import Planned
 from coordinator.commitment.pricing.borders import with_borders
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
-from coordinator.commitment.pricing.result import LossFlow, with_positions
+from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.commitment.pricing.sold_losses import loss_price_error_per_mwh, sold_losses
+from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.commitment.pricing.step import price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
 from coordinator.commitment.turn import Checks, read_disclosures
@@ -51,7 +52,9 @@ class Sale(NamedTuple):
             flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
             priced = replace(priced, loss_flows=tuple(flows))
         if len(order) > 1:
-            priced = yield from with_borders(priced, known, leader, checks)
+            is_before_v10 = any(disclosure.is_before_v10 for disclosure in disclosures)
+            shares = [] if is_before_v10 else [*_sold_shares(day, planned.plan, priced, known.latest)]
+            priced = yield from with_borders(priced, shares, known, leader, checks)
         turn = replace(planned.turn, missing_w=max(planned.turn.missing_w, priced.terms.missing_reserve_w))
         losses = sold_losses(priced, known.latest) if known.has_losses else None
         if losses:
@@ -60,6 +63,17 @@ class Sale(NamedTuple):
         sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses, stated_losses_w=stated_w)
         plan = with_positions(planned.plan, priced.positions)
         return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)
+
+
+def _sold_shares(
+    day: RegionDay, plan: Plan, priced: Priced, intervals: Sequence[Rehearsed]
+) -> Iterator[dict[str, int]]:
+    """Yield the shares of the region's responders in each interval, by their terminal."""
+    for number, rehearsed in enumerate(intervals[: len(priced.terms.intervals)]):
+        if terminals := rehearsed.grid.network.terminals:
+            yield SoldPower.of(day.assets, plan, priced, None, rehearsed.shares, number).shares_at(terminals)
+        else:
+            yield {}
 
 
 def _stated_losses_w(region: str, intervals: Sequence[Rehearsed]) -> tuple[tuple[str, Powers], ...]:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.pricing.result import Border, Cleared, Flows, Numbers, Priced, Terms
+from coordinator.commitment.pricing.result import Border, Cleared, Flows, Numbers, PartShares, Priced, Terms
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
 from coordinator.commitment.rehearsal.coupling import site_position
 from coordinator.commitment.turn.reading import Checks, MessageError, blaming
@@ -24,6 +24,7 @@ from coordinator.market.coupling.public import SHARED, TIE, ActiveFlowgate
 from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, FINE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import injection_at_buses
+from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
 from topology.dc import PowerTransferFactors
 from topology.kron import KronReduction
@@ -36,10 +37,12 @@ _ANGLE_TOLERANCE = 1 << (ANGLE_BITS - 30)
 
 @dataclass(frozen=True, slots=True)
 class _Injections(Record):
-    """A region's injection at each of its boundary buses, for each interval."""
+    """A region's injection at each of its boundary buses in each interval, and its `shares` if it has any."""
 
     MAGIC = b"injections"
+    ADDED = 1
     injections_w: tuple[Numbers, ...]
+    shares: tuple[PartShares, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +54,17 @@ class _Borders(Record):
 
 
 def with_borders(
-    priced: Priced, known: KnownGrid, leader: str, checks: Checks
+    priced: Priced, shares: Sequence[Mapping[str, int]], known: KnownGrid, leader: str, checks: Checks
 ) -> Generator[bytes, Mapping[str, bytes], Priced]:
-    """Take a region through both rounds, and return its result with borders. Raises MessageError."""
+    """Take a region through both rounds, and return its result with borders. Raises MessageError.
+
+    `shares` has the region's responders by their terminal, for each interval or for none.
+    """
     terms = priced.terms
-    heard = yield _Injections(tuple(_own_injections_w(priced, known.latest))).encode()
+    in_parts = tuple(map(_in_parts, shares, known.latest))
+    heard = yield _Injections(
+        tuple(_own_injections_w(priced, known.latest)), in_parts if any(in_parts) else ()
+    ).encode()
     borders = checks.run(_borders, terms, known, heard, checks.are_shared)
     heard = yield _Borders(tuple(map(_values, borders))).encode() if priced.book.region == leader else b""
     with blaming(leader):
@@ -99,6 +108,26 @@ def _own_injections_w(priced: Priced, intervals: Sequence[Rehearsed]) -> Iterato
         yield tuple(np.rint(stated_w).astype(np.int64).tolist())
 
 
+def _in_parts(shares: Mapping[str, int], rehearsed: Rehearsed) -> PartShares:
+    # Regions are joined only in memory, where none is ever excluded.
+    if not shares or rehearsed.grid.joined:
+        return ()
+    network = rehearsed.grid.network
+    part_of_bus = network.components
+    sums = Counter[int]()
+    for bus, part in zip(network.bus_ids, part_of_bus.tolist(), strict=True):
+        sums[part] += shares.get(bus, 0)
+    parts = grouped((part_of_bus.item(bus), network.bus_ids[bus]) for bus in rehearsed.grid.boundary.tolist())
+    return tuple((tuple(buses), sums[part]) for part, buses in parts.items() if sums[part])
+
+
+def _check_shares(region: str, shares: PartShares, rehearsed: Rehearsed) -> None:
+    ties = rehearsed.public.interconnection
+    own = ties.boundary_ids[ties.boundary_of(ties.region_names.index(region))]
+    if not all(buses and {*buses} <= {*own} for buses, _ in shares):
+        raise MessageError(region, "it must state its shares at its own boundary buses")
+
+
 def sold_injection_w(priced: Priced, number: int, rehearsed: Rehearsed) -> FloatArray:
     """Return what positions and links inject at each of a region's buses."""
     grid = rehearsed.grid
@@ -127,11 +156,17 @@ def sold_loss_w(priced: Priced, number: int, rehearsed: Rehearsed) -> FloatArray
 def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_own: bool) -> tuple[Border, ...]:
     """Return the border of each interval. Messages that `are_own`, from the same process, need no check."""
     stated = {}
+    shares: list[PartShares] = [()] * len(terms.intervals)
     for region in terms.regions:
         with blaming(region):
-            stated[region] = _Injections.decode(messages[region]).injections_w
-        if len(stated[region]) != len(terms.intervals):
+            message = _Injections.decode(messages[region])
+        stated[region] = message.injections_w
+        if len(stated[region]) != len(shares) or len(message.shares) not in (0, len(shares)):
             raise MessageError(region, "it must state its injections at the boundary for each interval")
+        for number, parts in enumerate(message.shares):
+            if not are_own:
+                _check_shares(region, parts, known.latest[number])
+            shares[number] += parts
     borders = []
     for number in range(len(terms.intervals)):
         if known.latest[number].grid.joined:
@@ -144,7 +179,8 @@ def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_
         for region in () if are_own else terms.regions:
             interval.check(region, injections_w[region])
         borders.append(interval.border(np.sum([*injections_w.values()], axis=0)))
-    return tuple(_with_room(border, terms, number, known) for number, border in enumerate(borders))
+    with_room = (_with_room(border, terms, number, known) for number, border in enumerate(borders))
+    return tuple(replace(border, shares=parts) for border, parts in zip(with_room, shares, strict=True))
 
 
 def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> Border:

@@ -10,10 +10,12 @@ from typing import Annotated
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds
 from coordinator.commitment.model import ALL_USED, INTERVALS_MAX, Output, Plan, Powers, Unused
 from coordinator.commitment.reserves import Reserves
-from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record, Size, Uint32
+from coordinator.ledger.formats.codec import Hash, Height, Int64, Int128, Record, Size, Uint32
 from coordinator.market.fixed_point import divide_half_even
 
 Numbers = tuple[Int64, ...]
+PartShares = tuple[tuple[tuple[str, ...], Height], ...]
+"""For each connected part of a region that has responders: its boundary buses, and the sum of its shares."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,14 +133,16 @@ class Border(Record):
     `angles` are those of the boundary buses, in 2**-40 rad. `worth` is what each region receives for these flows at
     day-ahead prices, in W times micro-units per MWh. It leaves each region the rent of its own lines.
     `room` is what the regions receive besides, because responders keep room for the outages of other regions.
+    `shares` are those with which that room was sold. They still count if their region is excluded.
     """
 
-    ADDED = 1
+    ADDED = 2
     angles: tuple[tuple[str, Int64], ...]
     tie_flows_w: tuple[tuple[str, Int64], ...]
     link_flows_w: tuple[tuple[str, Int64], ...]
     worth: tuple[tuple[str, Int128], ...]
     room: tuple[tuple[str, Int128], ...] = ()
+    shares: PartShares = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,9 +142,9 @@ def _vote(message: bytes) -> Split:
     computed += [(UNITS, [*interval.sold_flow_w])]
     for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine", "sold_flow_w"):
         interval.ClearField(name)
-    if interval.HasField("sold_share_change"):
-        computed.append((_SHARE_UNITS, [*interval.sold_share_change.flow_fine]))
-        interval.sold_share_change.ClearField("flow_fine")
+    if interval.HasField("sold_shares"):
+        computed.append((_SHARE_UNITS, [*interval.sold_shares.flow_fine]))
+        interval.sold_shares.ClearField("flow_fine")
     computed += [
         (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])
     ]

@@ -14,6 +14,7 @@ from coordinator.market.coupling.congestion_rent import tie_shadow_prices
 from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.coupling.public import TIE, PublicNetwork
 from coordinator.market.coupling.region import SoldFlows
+from coordinator.market.coupling.rows.sold_room import NO_JOINT_SALE, JointSale
 from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import ANGLE_BITS, from_fixed
@@ -58,7 +59,21 @@ def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) ->
     injection_w = injection_at_buses(network, integers(site_w[site] for site in network.site_ids))
     angle_at = dict(sold.angles)
     angle = integers(angle_at.get(network.bus_ids[bus], 0) for bus in region.boundary)
-    return SoldFlows(injection_w, from_fixed(angle, ANGLE_BITS), dict(sold.stated_w), sold.shares_at(network.terminals))
+    boundary_rad = from_fixed(angle, ANGLE_BITS) if angle_at else None
+    return SoldFlows(injection_w, boundary_rad, dict(sold.stated_w), sold.shares_at(network.terminals))
+
+
+def joint_sale(sales: Sales | None, ties: Interconnection) -> JointSale:
+    """Return the regions and the shares of these sales, by the hub's numbers."""
+    if sales is None or sales.flows is None:
+        return NO_JOINT_SALE
+    names = {sale.region for sale in sales.regions}
+    place_of = {bus: place for place, bus in enumerate(ties.boundary_ids)}
+    parts = (([place_of[bus] for bus in buses if bus in place_of], share) for buses, share in sales.flows.shares)
+    return JointSale(
+        frozenset(number for number, name in enumerate(ties.region_names) if name in names),
+        tuple((places[0], share) for places, share in parts if places),
+    )
 
 
 def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:

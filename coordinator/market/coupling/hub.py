@@ -42,8 +42,9 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
-from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine, with_change
+from coordinator.market.coupling.rows.infeeds import joined_shares, share_injection_fine
 from coordinator.market.coupling.rows.kept_outages import MOST_CUTS
+from coordinator.market.coupling.rows.sold_room import NO_JOINT_SALE, JointSale, with_sold_room
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, lines_digest, parse_interval
 from coordinator.market.errors import CertificateError, ProtocolError
@@ -70,8 +71,11 @@ class Decision:
 class Hub:
     """The hub of one interconnection. It keeps flowgates and factors from one interval to the next."""
 
-    def __init__(self, public: PublicNetwork, rules: MarketRules, asset: str = "EUR") -> None:
+    def __init__(
+        self, public: PublicNetwork, rules: MarketRules, asset: str = "EUR", sale: JointSale = NO_JOINT_SALE
+    ) -> None:
         self._public = public
+        self._sale = sale
         self._rules = rules
         self._scope = pb.Scope(carrier="electricity", asset=asset, topology_id=public.topology_id)
         self._rows = ActiveRows.none(public)
@@ -377,7 +381,7 @@ class Hub:
         certificate = PublicCertificate(public, self._rules, self._problem, announced, outcome, gap)
         agreement = replace(certificate.agreement(parsed), published_steps=sum(kept.count for kept in self._published))
         sold_flow_w = tuple(self._sold_flows_w(parsed, outages))
-        outcome = replace(outcome, sold_flow_w=sold_flow_w, sold_outages=self._sold_outages(parsed))
+        outcome = replace(outcome, sold_flow_w=sold_flow_w, sold_outages=self._sold_outages(parsed, outages))
         opening = self._activate(parsed, self._ties_beyond(WATCH_MARGIN))
         if (directions := self._directions.following(announced.link_w)) is not None:
             self._directions = directions
@@ -426,16 +430,12 @@ class Hub:
                 expect(is_valid, region, "it needs a day-ahead flow for each of its outages that gives room a price")
                 yield from zip(gates, vote.sold_flow_w, strict=True)
 
-    def _sold_outages(self, votes: Sequence[pb.IntervalVote]) -> OutageLimits | None:
-        """Return the limits with the factors of the day-ahead shares, unless all regions still have these."""
-        shares = self._rows.shares
-        for region, vote in enumerate(votes):
-            if vote.HasField("sold_share_change"):
-                shares = with_change(shares, vote.sold_share_change, region)
-        if shares is self._rows.shares:
+    def _sold_outages(self, votes: Sequence[pb.IntervalVote], outages: OutageLimits) -> OutageLimits | None:
+        """Return the limits with the room that was sold a day ahead, if any room has a price."""
+        if not outages.is_priced_room.any():
             return None
-        announced = self._announced
-        return self._rows.with_sold_shares(shares).priced_outages(announced.shadow_price, announced.violation_w)
+        as_sold = with_sold_room(self._rows, votes, self._sale, self._silent)
+        return as_sold.priced_outages(self._announced.shadow_price, self._announced.violation_w)
 
     def _outage_gap(self, outages: OutageLimits) -> int:
         """Check the limits after outages at the announced flows. Each region checks that these are its true flows."""

@@ -43,8 +43,10 @@ def _summed(parts: Sequence[Part]) -> Part:
 
 
 def _of_hub(border: Border, worth: Mapping[str, int], hub: Interconnection) -> Border:
+    parts = ((tuple(bus for bus in buses if bus in hub.boundary_ids), share) for buses, share in border.shares)
     return replace(
         border,
+        shares=tuple((buses, share) for buses, share in parts if buses),
         angles=tuple((bus, angle) for bus, angle in border.angles if bus in hub.boundary_ids),
         tie_flows_w=tuple((tie, flow_w) for tie, flow_w in border.tie_flows_w if tie in hub.tie_ids),
         worth=tuple(sorted(worth.items())),

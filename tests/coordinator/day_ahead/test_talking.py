@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+import gridaccord as ga
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.settlement import worth_of_part
 from coordinator.commitment.rehearsal.feeder_limits import FeederNews
@@ -30,8 +31,11 @@ from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.day_ahead.support import scenario_file
 from tests.gridaccord.markets.support.payers import triangle
+from tests.gridaccord.markets.support.secured_cases import written
+from tests.gridaccord.markets.support.unit_outages import CITY
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.case_files import read_case
+from topology.pickup import LARGEST_SHARE
 from topology.regions import cut_network
 
 pytestmark = pytest.mark.slow
@@ -192,6 +196,15 @@ def test_all_regions_find_the_same_flows_between_them():
     assert dict(terms.borders[0].tie_flows_w) == pytest.approx({"ab": 30e6, "bc": 30e6, "ac": 60e6}, abs=100)
     worth = {region: amount / 1e12 for region, amount in terms.borders[0].worth}
     assert worth == pytest.approx({"x": 90 * 10 + 1800, "y": 0, "z": -90 * 50 + 1800}, abs=0.01)
+
+
+@pytest.mark.slow
+def test_all_regions_find_the_same_shares_at_their_boundaries(tmp_path):
+    """Hydro has the share 3 in the north, and gas the share 1 in the south."""
+    study = ga.Study(written(tmp_path / "case", CITY), security="unit-coal", day_ahead=True)
+    outcomes = talked(market_of(study.scenario, study.case, with_plans=False).ahead)
+    (terms,) = {outcome.planned.priced.terms for outcome in outcomes.values()}
+    assert dict(terms.borders[0].shares) == {("north",): LARGEST_SHARE, ("south",): round(LARGEST_SHARE / 3)}
 
 
 @pytest.mark.heavy(keep=["x-borders"])

@@ -7,7 +7,6 @@ next, and the hub renews its factors in integers. `coordinator.market.pickup` ha
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import add
 from typing import NamedTuple
 
 import numpy as np
@@ -22,7 +21,7 @@ from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 from topology.lost_infeed import LostInfeed
 
-_SHARE_LIMIT_FINE = 1 << 54
+SHARE_LIMIT_FINE = 1 << 54
 _LEAST_MISS_FINE = 1 << FINE_BITS
 _MISS_BITS = 26
 """The flows of a region's shares may miss those of its boundary injection by this part of its shares."""
@@ -42,8 +41,11 @@ class InfeedRow(NamedTuple):
     centre_flow: int
     centre_lost: int
 
-    def renewed(self, shares: pb.Shares) -> list[int] | None:
-        """Return the factors for these shares, or None if nobody picks up the lost power."""
+    def renewed(self, shares: pb.Shares, more_fine: int = 0) -> list[int] | None:
+        """Return the factors for these shares, or None if nobody picks up the lost power.
+
+        `more_fine` is the sum of further shares that the outage leaves, and whose pick-up does not pass the line.
+        """
         if not any(self.lost):
             return [*self.factors]
         if not shares.island_fine:
@@ -53,6 +55,7 @@ class InfeedRow(NamedTuple):
         # R(D) = R(G) - S * R(H), and S - lost(D) = S - lost(G) + S * lost(H).
         sent = (on_line << FACTOR_BITS) + _dot(self.factors, on_failing) - total * self.centre_flow
         remaining = ((total - _dot(self.lost, on_failing)) << FACTOR_BITS) + total * self.centre_lost
+        remaining += more_fine << FACTOR_BITS
         if total <= 0 or remaining << LEAST_SHARE_BITS < total << FACTOR_BITS:
             return None
         picked_up = ((sent << FACTOR_BITS + 1) + remaining) // (2 * remaining)
@@ -87,7 +90,7 @@ def share_injection_fine(public: PublicNetwork, region: int, commitment: pb.Inte
     block = public.interconnection.boundary_of(region)
     size = block.stop - block.start
     injection_fine = integers(commitment.share_injection_fine or [0] * size, region)
-    is_valid = len(injection_fine) == size and largest(injection_fine) < _SHARE_LIMIT_FINE // size
+    is_valid = len(injection_fine) == size and largest(injection_fine) < SHARE_LIMIT_FINE // size
     expect(is_valid, region, "its shares need a number within range for each of its boundary buses")
     return injection_fine
 
@@ -120,24 +123,11 @@ def joined_shares(
     return joined
 
 
-def with_change(shares: pb.Shares, change: pb.Shares, region: int) -> pb.Shares:
-    """Return the flows and sums of all shares, after a region's change of its own. Raises ProtocolError."""
-    stated_fine = integers([*change.flow_fine, *change.island_fine], region)
-    fits = (len(change.flow_fine), len(change.island_fine)) == (len(shares.flow_fine), len(shares.island_fine))
-    is_valid = fits and largest(stated_fine) < _SHARE_LIMIT_FINE
-    expect(is_valid, region, "its day-ahead shares need a number within range for each flowgate and each island")
-    flows_fine = map(add, shares.flow_fine, change.flow_fine)
-    sums_fine = map(add, shares.island_fine, change.island_fine)
-    # Shares are whole numbers, so less than half of one is a rounding error in an island without any.
-    totals_fine = (total * (2 * total >= 1 << FINE_BITS) for total in sums_fine)
-    return pb.Shares(flow_fine=flows_fine, island_fine=totals_fine)
-
-
 def _check_shares(
     public: PublicNetwork, gates: Sequence[ActiveFlowgate], region: int, injection_fine: IntArray, stated: pb.Shares
 ) -> None:
     flow_fine = integers(stated.flow_fine, region)
-    is_whole = len(flow_fine) == len(gates) and largest(flow_fine) < _SHARE_LIMIT_FINE
+    is_whole = len(flow_fine) == len(gates) and largest(flow_fine) < SHARE_LIMIT_FINE
     expect(is_whole, region, "its shares need a flow within range on each flowgate")
     for responder in stated.responders:
         is_own = responder.flowgate < len(gates) and gates[responder.flowgate].owner == region

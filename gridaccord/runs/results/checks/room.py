@@ -21,6 +21,7 @@ from coordinator.market.outages import with_factors_of_shares
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.region_history import RegionHistory
+from topology.dc import DcNetwork
 from topology.grid import TERMINAL, is_stated_loss, terminal_site
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
@@ -44,7 +45,7 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
     highest_w = {one.terminal: one.highest_w for one in record.outcomes[interval].shares.responders}
     outcome = ended.agreement.outcome if ended.agreement else None
     mwh_per_w = interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
-    if outcome is not None and outcome.outages.failing_for_room:
+    if outcome is not None and outcome.outages.is_priced_room.any():
         yield from _false_shares(record, ended, outcome)
     for number, region in enumerate(record.regions):
         due_micro: dict[str, float] = {}
@@ -155,27 +156,58 @@ def _sold_power(planned: DayPlan, interval: Interval) -> SoldPower:
 
 
 def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcome) -> Iterator[tuple[str, str]]:
-    """The sold room follows the day-ahead shares of all coupled regions. Those without positions keep their present."""
+    """A responder has sold room by the shares of all regions in its sale, and only for the outages of these regions."""
     interval = ended.interval
-    present = {responder.terminal: responder.share for responder in record.outcomes[interval].shares.responders}
     grid = record.at(ended, as_coupled=True).study.grid
-    shares = dict(present)
-    for number, (region, own) in enumerate(zip(record.regions, grid.regions, strict=True)):
-        if number not in ended.excluded and (planned := _sold_plan(region, interval)):
-            terminals = own.network.terminals
-            shares |= {terminal.id: 0 for terminal in terminals} | _sold_power(planned, interval).shares_at(terminals)
-    shares = {terminal: share for terminal, share in shares.items() if share}
-    if shares == present and outcome.sold_outages is None:
-        return
     opened = grid.branches_of(ended.ties_out)
     network = grid.network.without_branches(opened)
-    stated = outage_limits(grid.network, outcome.at_sold_shares)
-    stated = stated[stated.is_priced_room & ~stated.is_kept]
-    stated = stated.on_lines(np.delete(np.arange(grid.network.branch_count), opened))
-    true = with_factors_of_shares(stated, network, shares)
-    for row, line in enumerate(stated.line.tolist()):
-        if not np.allclose(stated.factors_of(row), true.factors_of(row), rtol=0, atol=_FACTOR_MISS):
-            yield network.branch_ids[line].removesuffix(TERMINAL), "its sold room does not follow the day-ahead shares"
+    in_service = np.delete(np.arange(grid.network.branch_count), opened)
+    now, stated = (
+        limits[limits.is_priced_room].on_lines(in_service)
+        for limits in (outage_limits(grid.network, own) for own in (outcome, outcome.at_sold_shares))
+    )
+    present = {responder.terminal: responder.share for responder in record.outcomes[interval].shares.responders}
+    for terminal in (terminal for number in ended.excluded for terminal in grid.regions[number].network.terminals):
+        present.pop(terminal.id, None)
+    for plans in _sales(record, interval):
+        shares: dict[str, int] = {}
+        for number, planned in plans.items():
+            shares |= _sold_power(planned, interval).shares_at(grid.regions[number].network.terminals)
+        own = {branch for number in plans for branch in grid.regions[number].network.branch_ids}
+        others = {branch for region in grid.regions for branch in region.network.branch_ids} - own
+        true = with_factors_of_shares(stated, network, shares)
+        for row, line in enumerate(stated.line.tolist()):
+            if (terminal := network.branch_ids[line]) not in own or terminal not in present:
+                continue
+            if stated.is_kept[row]:
+                sold_part = 0.0 if plans.keys().isdisjoint(ended.excluded) else _part(network, shares, terminal)
+                due_w = now.kept_w.item(row) * sold_part / _part(network, present, terminal)
+                is_right = abs(stated.kept_w.item(row) - due_w) <= _ROUNDING_W + 1e-6 * due_w
+            else:
+                failing = (network.branch_ids[branch] for branch in stated.failing(row))
+                is_sold = [branch not in others if len(plans) > 1 else branch in own for branch in failing]
+                due = np.multiply(true.factors_of(row), is_sold)
+                is_right = bool(np.allclose(stated.factors_of(row), due, rtol=0, atol=_FACTOR_MISS))
+            if not is_right:
+                yield terminal.removesuffix(TERMINAL), "its sold room does not follow the day-ahead shares"
+
+
+def _sales(record: RunRecord, interval: Interval) -> Iterator[dict[int, DayPlan]]:
+    """Yield the plans of each sale that counts in an interval, by the number of their region."""
+    by_result = defaultdict[tuple[str, ...], dict[int, DayPlan]](dict)
+    for number, region in enumerate(record.regions):
+        if (planned := _sold_plan(region, interval)) and planned.priced:
+            by_result[planned.priced.terms.regions][number] = planned
+    for names, plans in by_result.items():
+        if len(plans) == len(names) and any(_settled_plan(record.regions[number], interval) for number in plans):
+            yield plans
+
+
+def _part(network: DcNetwork, shares: Mapping[str, int], terminal: str) -> float:
+    """Return a responder's part of all shares in its island."""
+    island_of = dict(zip(network.bus_ids, network.components.tolist(), strict=True))
+    total = sum(share for bus, share in shares.items() if island_of[bus] == island_of[terminal])
+    return shares.get(terminal, 0) / (total or 1)
 
 
 def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[_Limit]:

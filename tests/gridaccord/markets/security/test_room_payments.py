@@ -220,8 +220,13 @@ def test_real_time_pays_for_the_room_of_a_share_that_has_grown(tmp_path, changes
     assert result.regions["congestion_rent"]["coast"].tolist() == pytest.approx([-30 * 100] * 2, abs=0.1)
 
 
-def test_the_report_names_sold_room_that_follows_the_shares_of_real_time(tmp_path, monkeypatch):
-    monkeypatch.setattr(RegionAgent, "_sold_share_change", lambda *_: None)
+def test_the_report_names_sold_room_that_follows_other_shares(tmp_path, monkeypatch):
+    def halve_the_share_of_oil(agent, sold):
+        shares = {terminal: share // 2 if "oil" in terminal else share for terminal, share in sold.shares.items()}
+        use_sale(agent, sold._replace(shares=shares))
+
+    use_sale = RegionAgent.use_sale
+    monkeypatch.setattr(RegionAgent, "use_sale", halve_the_share_of_oil)
     study = ga.Study(written(tmp_path / "case", WITH_OIL | OIL_FAILS), **SMALL, security="unit-coal", day_ahead=True)
     failures = study.run(output=tmp_path / "run", in_process=True).verification.failures
     assert [(failure.element, failure.problem) for failure in failures] == [
