@@ -38,6 +38,13 @@ class _Stated(NamedTuple):
         return f"{self.value} ± {self.error}" if self.error else self.value
 
 
+class _Verdict(NamedTuple):
+    """The answer at the top of the page. Its `tone` is good, bad or warned."""
+
+    text: str
+    tone: str
+
+
 def write_benefit(benefit: Benefit, folder: Path) -> Path:
     """Write the summary and the page, and return the path of the page. The page of a search gets the gains too."""
     summary = benefit.summary()
@@ -50,6 +57,7 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
         "gains": summary["regions"],
         "gain_rows": gain_rows(summary["regions"], benefit.benefit_error),
         "stated": _headline(benefit),
+        "verdict": _verdict(benefit)._asdict(),
         "asset_rows": _asset_rows(benefit),
         "effect_rows": _effect_rows(benefit),
         "error_rows": _error_rows(benefit),
@@ -101,6 +109,19 @@ def benefit_sections(benefit: Benefit, printed: Collection[Diagnostic] = ()) -> 
 
 def _year(benefit: Benefit, name: str) -> str:
     return f"{name} ({100 * benefit.weights[name]:.3g} %)" if benefit.weights else name
+
+
+def _verdict(benefit: Benefit) -> _Verdict:
+    """If the costs of a project are known, the question is whether it pays, and not whether it saves anything."""
+    if money := benefit.appraisal:
+        if abs(money["net_present_value"]) <= money["net_present_value_error"]:
+            return _Verdict("Not clear whether it pays", "warned")
+        pays = money["net_present_value"] > 0
+        return _Verdict("Pays for itself", "good") if pays else _Verdict("Does not pay", "bad")
+    net = benefit.benefit - (benefit.sizing.investment_cost if benefit.sizing else 0)
+    if benefit.doubt or abs(net) <= benefit.benefit_error:
+        return _Verdict("No clear effect on the cost", "warned")
+    return _Verdict("Lowers the cost", "good") if net > 0 else _Verdict("Raises the cost", "bad")
 
 
 def _headline(benefit: Benefit) -> dict[str, _Stated]:

@@ -195,6 +195,23 @@ def test_the_page_opens_with_its_warnings_and_the_project(tmp_path):
     assert places == sorted(places)
 
 
+@in_a_browser
+@pytest.mark.parametrize(
+    ("investment", "verdict"),
+    [
+        (None, '"verdict good">Lowers the cost<'),
+        (13_000_000, '"verdict good">Pays for itself<'),
+        (3_100 * 8_760 / 2, '"verdict warned">Not clear whether it pays<'),
+        (14_000_000, '"verdict bad">Does not pay<'),
+    ],
+)
+def test_the_verdict_counts_the_investment(investment, verdict, tmp_path):
+    """The link saves 3,100 in two hours, or 13,578,000 in its only year."""
+    costs = {"investment": investment, "life_years": 1, "discount_rate": 0} if investment else {}
+    ga.Study(scenario(LINK)).benefit(workers=1, output="out", **costs)
+    assert verdict in opened(tmp_path / "out/benefit.html", tmp_path / "browser")[0]
+
+
 @pytest.mark.heavy
 def test_flexible_demand_is_no_saving_of_a_battery():
     """A separate linear program gives 67,786 EUR, and 696 t more CO2."""
