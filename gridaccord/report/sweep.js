@@ -74,14 +74,14 @@ function showSweep() {
   const { parameters, figures } = DATA.sweep;
   const main = DATA.sweep.main.flatMap((key) => figures.filter((figure) => figure.key === key));
   const rest = figures.filter((figure) => !main.includes(figure));
-  const select = el("select", { "aria-label": "Further figure" }, rest.map((figure) => el("option", {}, figure.key)));
+  const select = el("select", { "aria-label": "Further figure" }, rest.map((figure) => el("option", {}, figure.title)));
   const box = (heading, at) => el("div", {}, [el("h3", {}, heading), el("p", { id: `sweep-note-${at}`, class: "note" }), el("div", { id: `sweep-${at}` })]);
   put("sweep-notes", DATA.sweep.notes.map((text) => note(`Note: ${text}.`)));
   put("sweep-charts", [...main.map((figure) => figure.title), select].map(box));
   choices("sweep-choice", parameters.map((parameter) => [parameter.key, () => {
     const lines = linesBeside(parameter);
     const draw = (figure, at) => {
-      put(`sweep-note-${at}`, figure.key === figure.title ? figure.meaning : `${figure.key}: ${figure.meaning}`);
+      put(`sweep-note-${at}`, withCode(`The column \`${figure.key}\`: ${figure.meaning}.`));
       fit(`sweep-${at}`, (width) => sweepChart(parameter, figure, lines, width));
     };
     put("sweep-key", lines.length > 1 ? legend(lines.map((line) => [line.name, line.color, line.dash])) : []);

@@ -10,8 +10,10 @@ from typing import Any
 
 import pyarrow as pa
 
+from gridaccord.figures.definitions import MONEY
 from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
+from gridaccord.studies.sweep.columns import label_of
 from gridaccord.studies.sweep.combinations import shown_value
 from gridaccord.studies.sweep.diagnostics import (
     sweep_diagnostics,
@@ -51,6 +53,11 @@ class SweepFigures:
     @property
     def name(self) -> str:
         return str(self.table.schema.metadata[b"sweep"].decode())
+
+    @property
+    def currency(self) -> str:
+        """A sweep of a release before 0.11.0 does not state its currency."""
+        return str(self.table.schema.metadata.get(b"currency", b"currency").decode())
 
     @property
     def has_chains(self) -> bool:
@@ -100,8 +107,8 @@ class SweepFigures:
             "figures": [
                 {
                     "key": field.name,
-                    "title": titles.get(field.name, field.name),
-                    "unit": field.metadata[b"unit"].decode(),
+                    "title": titles.get(field.name) or label_of(field.name),
+                    "unit": field.metadata[b"unit"].decode().replace(MONEY, self.currency),
                     "meaning": field.metadata[b"description"].decode(),
                     "values": [row[field.name] for row in rows],
                 }

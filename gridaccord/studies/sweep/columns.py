@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
 import pyarrow as pa
@@ -11,6 +12,7 @@ from actors.cluster.sources import code_versions
 from actors.fleet.area_price import weighted_lmp
 from gridaccord.figures import definitions
 from gridaccord.figures.columns import Column
+from gridaccord.studies.sweep.combinations import Sweep
 from gridaccord.studies.sweep.diagnostics import (
     diagnostic_cells,
 )
@@ -24,6 +26,9 @@ LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _MEAN_PREFIX = "lmp_mean_"
 _RENAMED = {"unit_profits": "profit", "gross_demand_mwh": "demand_mwh", "demand_mwh": "served_mwh"}
 """The figures whose columns have other names."""
+_LABEL_OF_PREFIX = {LMP_PREFIX: "price in", _MEAN_PREFIX: "plain mean price in", PROFIT_PREFIX: "profit of"}
+_UNIT_SUFFIX = re.compile(r"(?<!_per)_(s|ms|mwh)$")
+_WORDS = {"lmp": "price", "co2": "CO2", "cpus": "CPUs", "cpu": "CPU", "p99": "99th percentile", "s": "second"}
 
 COMBINATION = Column(
     "combination", _WHOLE, "", "number of the combination, from 0. The next columns are the parameters"
@@ -149,9 +154,20 @@ def _effort_cells(efforts: Sequence[Effort]) -> dict[str, JsonValue]:
     }
 
 
-def table_of(name: str, keys: Sequence[str], rows: Sequence[Row], figures: Sequence[Column] = FIGURES) -> pa.Table:
+def label_of(name: str) -> str:
+    """Return the name of a column in words, without its unit."""
+    labels = {_RENAMED.get(figure.name, figure.name): figure.label for figure in definitions.FIGURES.values()}
+    if name in labels:
+        return labels[name]
+    for prefix, label in _LABEL_OF_PREFIX.items():
+        if name.startswith(prefix):
+            return f"{label} {name.removeprefix(prefix)}"
+    return " ".join(_WORDS.get(word, word) for word in _UNIT_SUFFIX.sub("", name).split("_"))
+
+
+def table_of(plan: Sweep, rows: Sequence[Row], figures: Sequence[Column] = FIGURES) -> pa.Table:
     """Return the table of a sweep. Values that a row does not have are null."""
-    parameters = [_parameter(key, [row[key] for row in rows]) for key in keys]
+    parameters = [_parameter(key, [row[key] for row in rows]) for key in plan.keys]
     names = dict.fromkeys(key for row in rows for key in row)
     kinds = ((LMP_PREFIX, LMP), (_MEAN_PREFIX, LMP_MEAN), (PROFIT_PREFIX, PROFIT))
     named = [
@@ -159,7 +175,8 @@ def table_of(name: str, keys: Sequence[str], rows: Sequence[Row], figures: Seque
     ]
     columns = (COMBINATION, *parameters, SEED, *figures, *named, *([FOLDER] if FOLDER.name in names else []), ERROR)
     fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
-    schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
+    currency = " or ".join(sorted({one.scenario.market.asset for one in plan.combinations}))
+    schema = pa.schema(fields, metadata={"sweep": plan.name, "currency": currency, **code_versions()})
     found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}
     return pa.table(found, schema=schema)
 

@@ -131,7 +131,7 @@ def sweep(
 
     with locked_folder(folder, create=True), pool:
         rows = _sweep(plan, kept, rows_of, resume, listener, notice)
-        table = table_of(plan.name, plan.keys, rows, FIGURES if runs is None else runs.columns)
+        table = table_of(plan, rows, FIGURES if runs is None else runs.columns)
         kept.finish(plan, table)
     SweepWarning.issue(f"sweep {plan.name}", [*row_diagnostics(table), *failure_diagnostics(table)], stacklevel=2)
     _check_strictly(plan, table)

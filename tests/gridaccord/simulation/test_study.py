@@ -139,7 +139,7 @@ def test_a_sweep_takes_numpy_values_and_classes():
     }
     plan = ga.make_sweep("x", scenario, values, seeds=np.arange(1))
     rows = [run_combination(one, ga.read_case(scenario.case)) for one in plan.combinations]
-    table = table_of("x", plan.keys, rows).to_pandas()
+    table = table_of(plan, rows).to_pandas()
     assert table[["intervals", "study.tie_line_scale"]].dtypes.tolist() == [np.int64, np.float64]
     assert "support:Markup" in table["strategies"][0]
     assert table["profit_unit-steam"][0] > table["profit_unit-steam"][1]

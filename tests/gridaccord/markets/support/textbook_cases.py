@@ -30,9 +30,7 @@ def folder_of(tables, tmp_path):
 
 def rows(study, **parameters):
     plan = ga.make_sweep("test", study, {key.replace("__", "."): values for key, values in parameters.items()})
-    return table_of(
-        "test", plan.keys, [run_combination(one, one.scenario.read_case()) for one in plan.combinations]
-    ).to_pylist()
+    return table_of(plan, [run_combination(one, one.scenario.read_case()) for one in plan.combinations]).to_pylist()
 
 
 BEHIND_LINE = market(

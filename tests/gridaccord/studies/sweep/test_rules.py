@@ -1,6 +1,7 @@
 """Sweeps and comparisons of a program's own pricing rules and strategies."""
 
 import importlib
+import re
 import sys
 from functools import partial
 
@@ -10,6 +11,8 @@ import gridaccord as ga
 from gridaccord.report.compare.figures import compare_runs
 from gridaccord.report.compare.sweeps import sweep_figures
 from tests.gridaccord.markets.support.markets import market_of
+from tests.gridaccord.support import gridaccord
+from tests.gridaccord.test_report import in_a_browser, opened
 
 pytestmark = pytest.mark.slow
 UNITS = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 80)}
@@ -44,6 +47,24 @@ def test_objects_of_one_class_get_their_own_rows_and_points(tmp_path):
     assert [label[-12:-3] for label in table["strategies"].unique()] == ["MarkUp #1", "MarkUp #2"]
     assert (table["consumer_payments"] / 300).tolist() == pytest.approx([80, 90, 40, 40, 80, 85])
     assert sweep_figures([tmp_path]).document["main"][:2] == ["consumer_payments", "profit"]
+
+
+@in_a_browser
+def test_the_page_has_the_currency_and_names_its_figures_in_words(tmp_path):
+    plan = ga.make_sweep(
+        "rules", ga.Study(MARKET.study().scenario, market={"asset": "CHF"}), {"pricing": ["nodal", Cap(40)]}
+    )
+    ga.sweep(plan, tmp_path / "sweep", workers=1)
+    assert gridaccord("compare", str(tmp_path / "sweep"), "-o", str(tmp_path / "sweep.html")).code == 0
+    text, complaints = opened(tmp_path / "sweep.html", tmp_path / "browser")
+    assert complaints == []
+    body = text.partition("<script")[0]
+    assert ">CHF/MWh<" in body
+    assert not re.search(r">money\b", body)
+    choices = re.findall("<option>(.*?)</option>", body)
+    assert {"cost of starts and stops", "price in A", "profit of unit-gas", "foresight shed"} <= set(choices)
+    assert [choice for choice in choices if "_" in choice] == []
+    assert len(set(choices)) == len(choices)
 
 
 @pytest.mark.parametrize("wrapped", [lambda rule: rule, lambda rule: partial(rule, more=0)])
