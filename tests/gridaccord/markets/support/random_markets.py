@@ -45,7 +45,7 @@ def random_market(seed, **fixed):
         "segments": draw.choice([None, None, 3]),
         "groups": draw.choice([None, None, 2]),
         "regions": draw.choice([None, "2"]),
-        "convention": draw.choice([None, "matpower"]),
+        "convention": draw.choice(["pglib", None]),
         "start": draw.choice([None, hour(1)]),
         "seed": draw.randrange(5),
     }
@@ -170,7 +170,7 @@ def _dispatch(market, values, curves, near_prices):
     flows = [program.column(0, -inf) for _ in grid.branches]
     losses = [program.column(high=inf if "losses" in market.keys else 0) for _ in flows]
     angle = {bus: program.column(0, -inf) for bus in demand}
-    is_pglib = market.keys.get("convention", "pglib") == "pglib"
+    is_pglib = market.keys.get("convention", grid.convention) == "pglib"
     weights = [one.reactance_pu / (one.reactance_pu**2 + is_pglib * one.resistance_pu**2) for one in grid.branches]
     for one, flow, loss, weight in zip(grid.branches, flows, losses, weights, strict=True):
         program.equal.append(([(flow, 1), (angle[one.from_bus], -weight), (angle[one.to_bus], weight)], 0))
