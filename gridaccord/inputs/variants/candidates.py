@@ -146,7 +146,8 @@ def check_not_changed(entries: Iterable[CandidateEntry], changes: Sequence[Chang
     for number, change in enumerate(changes):
         if not change.add and (change.kind, change.id) in new:
             problem = f"{change.kind} {change.id} is a new candidate"
-            raise ConfigurationError(f"changes[{number}]: {problem}; edit its entry under `{KEY}`, or its `sizes`")
+            remedy = f"edit its entry under `{KEY}`, or its `sizes`; a period's `series` can give it another fuel cost"
+            raise ConfigurationError(f"changes[{number}]: {problem}; {remedy}")
 
 
 def at_case_sizes(

@@ -27,7 +27,7 @@ def with_unit(case: Case, change: Change) -> Case:
     unit = original_of(grid.resources, change) or Resource(change.id, "", 0.0, 0.0)
     if change.original is not None and unit.bus not in grid.bus_position:
         raise refusal(f"{unit.id} is a converter, which `changes` cannot follow", "edit a copy of the case")
-    if change.marginal_cost is not None and not case.has_costs:
+    if change.marginal_cost is not None and (grid.resources or case.stores) and not case.has_costs:
         raise refusal("the other units of the case have no costs", "give all costs in a copy of the case")
     factor = size_factor(change.max_mw, unit.max_mw)
     values = scaled(unit, factor, "min_mw", "ramp_mw_per_h") | change.values

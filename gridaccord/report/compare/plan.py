@@ -7,7 +7,7 @@ from math import ceil
 from pathlib import Path
 
 from coordinator.ledger.storage.files import replace_file
-from gridaccord.inputs.variants.pathways import SizeRule
+from gridaccord.inputs.variants.pathways import PlanPeriod, SizeRule
 from gridaccord.report.compare.gains import digits_within, gain_rows
 from gridaccord.report.compare.sizing import (
     NO_FIGURE,
@@ -26,6 +26,8 @@ from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.figures import Json
 from gridaccord.report.network import drawing
 from gridaccord.report.page import filled
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.benefit.assets import action_of
 from gridaccord.studies.benefit.result import Benefit
 from gridaccord.studies.sizing.choosing import period_scenario
 from gridaccord.studies.sizing.projects import MOST_VALUED
@@ -34,6 +36,7 @@ from gridaccord_base.grouping import grouped
 from gridaccord_base.release import VERSION
 
 PAGE = "plan.html"
+_ACTIONS = {"add": "is added", "change": "is changed", "remove": "is retired"}
 _REASONS = {
     "not_asked": "The search was interrupted, and `--resume` completes it",
     "count": f"Only the {MOST_VALUED} dearest projects are taken out",
@@ -60,6 +63,7 @@ def write_plan(sizing: Sizing, folder: Path, benefit: Benefit | None = None) -> 
         "stages": [*_stages(sizing)],
         "project_rows": _project_rows(sizing, costs),
         "left_out": _left_out(sizing),
+        "penalties": [*_penalties(sizing, costs)],
         "period_rows": _period_rows(sizing, costs),
         "capacity_rows": capacity_rows(sizing),
         "alternative_rows": [] if sizing.alternatives.empty else alternative_rows(sizing),
@@ -143,6 +147,13 @@ def _left_out(sizing: Sizing) -> list[list[str]]:
     return [[_REASONS[reason], ", ".join(names)] for reason, names in by_reason.items()]
 
 
+def _penalties(sizing: Sizing, costs: RoundedCosts) -> Iterator[str]:
+    for project in sizing.projects:
+        if (penalty := costs.rounded(project.avoided_penalty or 0.0)) > 0:
+            amount = f"{money_text(penalty)} {sizing.currency}"
+            yield f"Without {project.id}, the market breaks a limit. The penalty for that is {amount} of its benefit."
+
+
 def _period_rows(sizing: Sizing, costs: RoundedCosts) -> list[list[str]]:
     if sizing.periods.empty:
         return []
@@ -171,10 +182,39 @@ def _notes(sizing: Sizing) -> Iterator[str]:
         yield f"Each year is discounted to {stated.periods[0].year} at {100 * stated.discount_rate:g} %."
         if not stated.foresight:
             yield "Each period builds what is best for itself. The lower bound takes earlier choices as given."
+    yield from _drivers(stated)
     if len(years := sizing.years) > max(len(sizing.periods), 1):
         yield f"The weather years are {', '.join(years.index)}."
     yield from (_rule_text(rule, sizing.currency) for rule in stated.rules)
     yield "The errors hold for these inputs. They do not cover other weather, demand, costs or fuel prices."
+
+
+def _drivers(stated: Scenario) -> Iterator[str]:
+    """Yield what the scenario states about demand, CO2 and the candidates' years. A plan depends most on these."""
+    currency = stated.market.asset
+    if facts := [*_market_facts(stated, currency)]:
+        yield f"{'At first' if stated.periods else 'In this plan'}, {'; '.join(facts)}."
+    for period in stated.periods:
+        facts = [*_market_facts(period, currency)]
+        costs = period.yearly_costs_per_mw.items()
+        facts += (f"each new MW of {name} costs {cost:,.12g} {currency} a year" for name, cost in costs)
+        facts += (f"{change.kind} {change.id} {_ACTIONS[action_of(change)]}" for change in period.changes)
+        if facts:
+            yield f"From {period.year} on, {'; '.join(facts)}."
+    for entry in stated.candidates:
+        facts = [f"can grow from {entry.first_year} on"] if entry.first_year else []
+        facts += [f"keeps new capacity for {entry.lifetime_years:g} years"] if entry.lifetime_years else []
+        if facts:
+            yield f"The candidate {entry.id} {' and '.join(facts)}."
+
+
+def _market_facts(keys: Scenario | PlanPeriod, currency: str) -> Iterator[str]:
+    if keys.demand_factor is not None and (keys.demand_factor != 1 or isinstance(keys, PlanPeriod)):
+        yield f"demand is {keys.demand_factor:g} times that of the case"
+    if keys.co2_limit_t is not None:
+        yield f"CO2 is limited to {keys.co2_limit_t:,.12g} t"
+    if keys.co2_price is not None and (keys.co2_price or isinstance(keys, PlanPeriod)):
+        yield f"CO2 costs {keys.co2_price:,.12g} {currency}/t"
 
 
 def _rule_text(rule: SizeRule, currency: str) -> str:

@@ -225,7 +225,7 @@ class _AskedYears:
         if missing := [year for year, key in keys.items() if key not in known]:
             trials = {self.periods[year]: Trial(sizes[year], inf) for year in missing}
             for year, cut in self._ask(partial(_cut, trials), missing).items():
-                known[keys[year]] = cut.cost, cut.shed_mwh
+                known[keys[year]] = cut.cost, cut.shed_mwh, cut.penalty
             if self._journal:
                 self._journal.keep_take_outs()
         return {year: known[key] for year, key in keys.items()}

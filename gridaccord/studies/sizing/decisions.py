@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
-from math import inf, isclose
+from math import floor, inf, isclose
 from typing import NamedTuple
 
 import numpy as np
@@ -183,7 +183,7 @@ class Decisions:
                 for period in periods
                 if self._years[period] >= (first.first_year or 0)
             ]
-            self._add_closings(in_period)
+            self._exclude_swaps(vintages, self._add_closings(in_period))
         if len(vintages) > 1 or first.cost_steps:
             for period, candidate in in_period.items():
                 self._order_steps(candidate, period, vintages)
@@ -216,16 +216,55 @@ class Decisions:
         )
         return [*map(self._new, (decision, *later))]
 
-    def _add_closings(self, in_period: Mapping[int, Candidate]) -> None:
-        """Closed capacity saves the yearly cost that it had in its first period, whatever new capacity costs later."""
+    def _add_closings(self, in_period: Mapping[int, Candidate]) -> list[int]:
+        """Closed capacity saves the yearly cost that it had in its first period, whatever new capacity costs later.
+
+        The existing size can differ between periods. So it is cut into layers, and a closing counts only while its
+        layer would exist. Otherwise a part that is closed early and retires later would leave twice.
+        """
         first = next(iter(in_period.values()))
-        closings = []
-        for period, candidate in in_period.items():
-            if (most := candidate.existing - candidate.least) > 0:
-                lives = [later for later in in_period if later >= period]
+        closable = {period: own.existing - own.least for period, own in in_period.items() if own.existing > own.least}
+        if closable and first.cost_steps:
+            problem = "with `periods`, it cannot both close and have `cost_steps`"
+            raise ConfigurationError(f"candidate {first.id}: {problem}; give the new capacity a candidate of its own")
+        closings: list[int] = []
+        below: list[int] = []
+        for bottom, top in pairwise(sorted({0.0, *(own.existing for own in in_period.values())})):
+            existing_in = [period for period, own in in_period.items() if own.existing >= top]
+            layer = []
+            for period in sorted(closable.keys() & existing_in):
+                lives = [later for later in existing_in if later >= period]
+                most = min(top - bottom, closable[period])
                 closing = Decision(first.id, 0.0, -most, 0.0, first.module, 0.0, first.cost, first.cost_hours, lives)
-                closings.append(self._new(closing._replace(made_in=period)))
-                self.rows.append(Row(self.added(closings), -most, inf, period))
+                layer.append(self._new(closing._replace(made_in=period)))
+                self.rows.append(Row(self.added(layer), bottom - top, inf, period))
+                self._close_first(layer, top - bottom, [at for at in below if self.all[at].made_in == period])
+            closings += layer
+            below = layer
+        for period, most in closable.items():
+            living = (number for number in closings if period in self.all[number].lives)
+            self.rows.append(Row(self.added(living), -most, inf, period))
+        return closings
+
+    def _close_first(self, layer: Sequence[int], width: float, below: Sequence[int]) -> None:
+        """What retires sooner closes first. A period without foresight would otherwise leave that order to chance."""
+        module = self.all[layer[0]].module
+        whole = floor(round(width / module, 9)) * module if module else width
+        for number in below:
+            is_closed = self._new_switch(number)
+            self.rows.append(Row(Sum.of([(1.0, self.added(layer)), (whole, is_closed)]), -inf, 0.0))
+            self.rows.append(Row(Sum.of([(1.0, self.added([number])), (-self.all[number].low, is_closed)]), 0.0, inf))
+
+    def _exclude_swaps(self, vintages: Sequence[Sequence[int]], closings: Sequence[int]) -> None:
+        """A candidate grows or closes in a period. Doing both would save a fall of its cost, and change nothing."""
+        for vintage, *_ in vintages:
+            new = self.all[vintage]
+            dearer = [at for at in closings if self.all[at].made_in == new.made_in and self.all[at].cost > new.cost]
+            if dearer and new.high > 0:
+                grows = self.switch([vintage])
+                for number in dearer:
+                    low = self.all[number].low
+                    self.rows.append(Row(Sum.of([(1.0, self.added([number])), (low, grows)]), low, inf))
 
     def _order_steps(self, candidate: Candidate, period: int, vintages: Sequence[Sequence[int]]) -> None:
         """All living vintages share the width of each step. Only rising costs fill the steps in their order anyway."""

@@ -216,7 +216,10 @@ class Master:
 
     def _conflict(self) -> Exception:
         if names := ", ".join(self.variables.limit_names):
-            return ConfigurationError(f"no sizes keep the limits on expansion ({names}); widen one, or the bounds")
+            problem = f"no sizes keep the limits on expansion ({names})"
+            if self.variables.has_earlier_choices:
+                return ConfigurationError(f"{problem} after what earlier periods have built; plan with `foresight`")
+            return ConfigurationError(f"{problem}; widen one, or the bounds")
         return SolverError("the master program found no sizes; give the candidates narrower bounds")
 
 

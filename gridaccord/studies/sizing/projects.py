@@ -28,8 +28,8 @@ from topology.grid import ELECTRICITY, INSIDE, Bus, Case, real_bus
 MOST_VALUED = 20
 """Only the dearest projects get a round, so that hundreds of them cannot take longer than their search."""
 
-Operation = tuple[float, float]
-"""The operating cost of a year, and its shed demand in MWh."""
+Operation = tuple[float, float, float]
+"""The operating cost of a year, its shed demand in MWh, and the part of its cost that pays for broken limits."""
 Operate = Callable[[Mapping[int, FloatArray]], Mapping[int, Operation]]
 """Returns the operation of some years, by their numbers, with these sizes and switches."""
 
@@ -37,8 +37,9 @@ Operate = Callable[[Mapping[int, FloatArray]], Mapping[int, Operation]]
 class Project(NamedTuple):
     """A candidate at its `buses`. It `is_chosen` if its size differs from the existing one in any period.
 
-    `benefit` and `avoided_shed_mwh` count as the total cost does, but energy is not discounted. If a chosen project
-    has no benefit, `left_out` has the reason: `not_asked`, `count`, `time`, `fixed_line` or `no_dispatch`.
+    `benefit` and `avoided_shed_mwh` count as the total cost does, but energy is not discounted. `avoided_penalty` is
+    the part of the benefit that broken limits would cost without the project. If a chosen project has no benefit,
+    `left_out` has the reason: `not_asked`, `count`, `time`, `fixed_line` or `no_dispatch`.
     """
 
     id: str
@@ -49,6 +50,7 @@ class Project(NamedTuple):
     benefit: float | None = None
     benefit_error: float | None = None
     avoided_shed_mwh: float | None = None
+    avoided_penalty: float | None = None
     left_out: str = ""
 
 
@@ -163,11 +165,19 @@ class TakeOuts:
         cuts = {year: cut for stage in self._stages for year, cut in stage.outcome.best.cuts.items()}
         benefit = 0.0
         avoided_mwh = 0.0
-        for year, (cost, shed_mwh) in operations.items():
+        avoided_penalty = 0.0
+        for year, (cost, shed_mwh, penalty) in operations.items():
             period = inputs.periods[inputs.years[year].period].period
             benefit += inputs.weights[year] * (cost - cuts[year].cost)
             avoided_mwh += inputs.weights[year] * period.years / period.weight * (shed_mwh - cuts[year].shed_mwh)
-        return project._replace(benefit=benefit, benefit_error=self._error, avoided_shed_mwh=avoided_mwh, left_out="")
+            avoided_penalty += inputs.weights[year] * (penalty - cuts[year].penalty)
+        return project._replace(
+            benefit=benefit,
+            benefit_error=self._error,
+            avoided_shed_mwh=avoided_mwh,
+            avoided_penalty=avoided_penalty,
+            left_out="",
+        )
 
     def _sizes_without(self, name: str) -> Iterator[tuple[int, FloatArray]]:
         """Yield each year that has the project, and its sizes and switches if that candidate stays as it exists."""

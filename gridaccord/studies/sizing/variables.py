@@ -39,6 +39,7 @@ class Variables:
     ) -> None:
         self.views = views
         self.cost = cost
+        self.has_earlier_choices = held is not None
         self.has_circuits = any(one.is_optional for period in periods for one in decisions.candidates[period].values())
         columns = ((one.existing, one.low, one.high, one.module, one.module_base) for one in decisions.all)
         self.existing, low, high, self.module, self.base = np.array([*columns], np.float64).reshape(-1, 5).T

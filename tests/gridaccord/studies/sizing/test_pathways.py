@@ -2,6 +2,7 @@
 
 import itertools
 import json
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -75,6 +76,74 @@ def test_an_existing_plant_closes_once_it_is_idle_and_another_retires():
     assert sizing.pathway["built"].xs("dear", level="id").tolist() == [-400, -100]
     assert sizing.sizes == {"dear": 0, "sun": 200}
     assert sizing.total_cost == pytest.approx(10 * (BASE_COST - 400 * 1000 + 200 * 100_000 - 500 * 1000))
+
+
+CLOSABLE = {"change": "unit", "id": "dear", "max_mw": 800, "least_mw": 0, "yearly_cost_per_mw": 1000}
+"""The plant has 500 MW, of which the town needs 100."""
+
+
+@pytest.mark.parametrize("foresight", [True, False])
+def test_a_part_that_closes_early_does_not_retire_again(foresight):
+    periods = [{"year": 2030}, {"year": 2040, "changes": [{"change": "unit", "id": "dear", "max_mw": 200}]}]
+    sizing = plan(CLOSABLE, periods=periods, discount_rate=0, foresight=foresight)
+    assert sizes_of(sizing, "dear") == [100, 100]
+    assert sizing.pathway["built"].tolist() == [-400, 0]
+    assert sizing.investment_cost == pytest.approx(-10 * (400 + 100) * 1000)
+
+
+def test_a_plant_is_not_closed_and_built_at_once_to_save_a_fall_of_its_cost():
+    periods = [{"year": 2030}, {"year": 2040, "yearly_costs_per_mw": {"dear": 600}}]
+    sizing = plan(CLOSABLE, periods=periods, discount_rate=0)
+    assert sizes_of(sizing, "dear") == [100, 100]
+    assert sizing.investment_cost == pytest.approx(-20 * 400 * 1000)
+
+
+def test_a_closed_plant_is_built_again_at_the_later_cost():
+    periods = [{"year": 2030}, {"year": 2040, "demand_factor": 2, "yearly_costs_per_mw": {"dear": 600}}]
+    sizing = plan(CLOSABLE, periods=periods, discount_rate=0)
+    assert sizing.pathway["built"].tolist() == [-400, 200]
+    assert sizing.investment_cost == pytest.approx(-20 * 400 * 1000 + 10 * 200 * 600)
+
+
+def test_closing_cannot_unlock_a_step_of_cost():
+    stepped = CLOSABLE | {"cost_steps": [{"from_mw": 600, "yearly_cost_per_mw": 100}]}
+    with pytest.raises(ga.GridAccordError, match="dear: with `periods`, it cannot both close and have `cost_steps`"):
+        plan(stepped, periods=[{"year": 2030}])
+
+
+def test_a_case_needs_no_units_of_its_own():
+    empty = replace(TOWN, grid=replace(TOWN.grid, resources=()), costs=())
+    sizing = plan(plant("gas", 20, 1000), case=empty)
+    assert sizing.total_cost == pytest.approx(200 * (20 * HOURS + 1000))
+
+
+def test_a_plan_without_foresight_names_the_cause_of_a_broken_rule():
+    rule = {"name": "exit", "sizes": {"gas": 1}, "at_most": 0, "years": [2040]}
+    with pytest.raises(
+        ga.GridAccordError, match=r"\(exit\) after what earlier periods have built; plan with `foresight`"
+    ):
+        plan(plant("gas", 20, 1000), periods=[{"year": 2030}, {"year": 2040}], rules=[rule], foresight=False)
+
+
+def test_the_page_names_what_drives_a_plan_and_the_penalty_in_a_benefit(tmp_path):
+    """Without the sun, the dear plant gives 200 MW. Beside oil, its CO2 costs less penalty than a shortage."""
+    oil = {"add": "unit", "id": "oil", "bus": "c", "max_mw": 1, "marginal_cost": 900}
+    dirty = [oil | {"co2_t_per_mwh": 1}, {"change": "unit", "id": "dear", "co2_t_per_mwh": 0.001}]
+    periods = [
+        {"year": 2030},
+        {"year": 2040, "demand_factor": 1.5, "co2_limit_t": 0, "yearly_costs_per_mw": {"sun": 5e5}},
+    ]
+    candidates = [plant("sun", 0, 600_000, lifetime_years=30)]
+    sizing = ga.Study(TOWN, candidates=candidates, periods=periods, changes=dirty).size(workers=1, output=tmp_path)
+    (sun,) = sizing.projects
+    without_sun = 200 * 50 * HOURS * sizing.periods.loc[2040, "weight"]
+    assert sun.avoided_penalty > 0
+    assert sun.benefit - sun.avoided_penalty == pytest.approx(without_sun, rel=1e-4)
+    page = (tmp_path / "plan.html").read_text()
+    assert "Without sun, the market breaks a limit." in page
+    drivers = "demand is 1.5 times that of the case; CO2 is limited to 0 t; each new MW of sun costs 500,000 EUR a year"
+    assert f"From 2040 on, {drivers}." in page
+    assert "The candidate sun keeps new capacity for 30 years." in page
 
 
 def test_each_period_has_its_demand_and_its_limit_on_co2():
