@@ -10,7 +10,7 @@ from importlib.metadata import distribution
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Literal
-from xml.sax.saxutils import escape
+from xml.sax.saxutils import escape, quoteattr
 
 from reportlab.graphics.shapes import Drawing, Line, Rect, String
 from reportlab.lib.colors import HexColor
@@ -254,7 +254,9 @@ class Printer:
     def _link(self, link: Link) -> Table:
         picture = io.BytesIO()
         code_of(link.address).save(picture, kind="png", scale=6, border=0)
-        lines = (self._paragraph(text, 7, _SOFT, spaceBefore=2) for text in (link.purpose, link.address, link.caution))
+        purpose, address, caution = (self._markup(Text(text)) for text in (link.purpose, link.address, link.caution))
+        markups = purpose, f"<a href={quoteattr(link.address)}><u>{address}</u></a>", caution
+        lines = (Paragraph(markup, self._style(7, _SOFT, spaceBefore=2)) for markup in markups)
         row = [Image(picture, 19 * mm, 19 * mm), [self._paragraph(link.heading, is_bold=True), *lines]]
         return self._grid([row], (0.15, 0.85), ("LINEABOVE", *_ALL, 0.5, _RULE), ("TOPPADDING", *_ALL, 8))
 
