@@ -181,7 +181,7 @@ async function showReadings() {
     [when(row.end_s), row.version ? " (corrected)" : ""].join(""), number(Number(Proof.shownWh(BigInt(row.register_wh))) / 1000, 3), button("Check", () => checkReading(meter, row))]);
   put("readings", rows.length
     ? [note("These values are as the server lists them. Check one to compare it with the chain."), el("div", { class: "rows" }, grid(["Time", "Meter, kWh", ""], rows, "tnn"))]
-    : note("This meter has no readings yet."));
+    : note("This meter has no readings for you in this period."));
 }
 
 const load = attempt(async () => {

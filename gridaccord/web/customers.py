@@ -1,7 +1,8 @@
 """Answers a customer who has signed its request with its own key. It gets its own data and nothing else.
 
 Requests have the form of `coordinator.node.parties.requests`, and `coordinator.node.parties.entries` decides which
-entries a customer may read. Readings are not entries. A participant may read the meters that it owns or pays for.
+entries a customer may read. Readings are not entries. A participant may read the meters that it owns or pays for,
+and those of its connection for the time in which it was its own.
 If the key is that of a link, `holders` answers.
 """
 
@@ -12,7 +13,8 @@ import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
+from typing import NamedTuple
 
 from cachetools import LRUCache, TTLCache
 from starlette.exceptions import HTTPException
@@ -20,10 +22,15 @@ from starlette.exceptions import HTTPException
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy import consent
 from coordinator.economy.consent import Consents, Holder
+from coordinator.economy.supply import books as supply
 from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.records import Connection
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region import books as region
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Record, Uint32
+from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.records import DEVICE, Device, KeyHolder
 from coordinator.ledger.machine.registry import device_of, former_names
 from coordinator.ledger.machine.state import LedgerState
@@ -33,6 +40,7 @@ from coordinator.node.network.access import Bucket
 from coordinator.node.parties.entries import linked_keys
 from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, checked_request, party_with
+from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.web.blocks import named_chain
 from gridaccord.web.holders import Recording, Visit
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
@@ -118,30 +126,89 @@ def _is_own(view: View, name: str, device: Device | None, names: list[str]) -> b
     return device.account in names and not SupplyBooks.of(view).connection(resource).supplies
 
 
-def _check_meter(ledger: OpenLedger, party: str, meter: str) -> None:
+class _Tenancy:
+    """When the readings of a meter are a party's, although somebody else runs the meter.
+
+    The chain keeps no list of a connection's owners. It has contracts of supply and the owner in each bill, so a
+    reading without either is nobody's. A household thus never sees those of the households before and after it.
+    """
+
+    def __init__(self, view: View, meter: str, device: Device, names: list[str]) -> None:
+        self._market, self._names = RegionIntervals.of(view), names
+        self._parameters = self._market.parameters
+        self._resource = (parse_register_name(meter) or ("",))[0]
+        self._supplies = SupplyBooks.of(view).connection(self._resource).supplies
+        self._own = [one for one in self._supplies if one.party in names and one.operator == device.owner]
+        self._was_owner = cache(self._is_billed)
+        resource = self._market.resource(self._resource)
+        is_owner = resource is not None and resource.owner in names
+        self.until_s = INT64_MAX if is_owner else max((one.until_s for one in self._own), default=0)
+        """No later reading is the party's. It is 0 for a stranger."""
+
+    def covers(self, reading: Reading) -> bool:
+        """The register at a move belongs to both households."""
+        return self._is_own_at(reading.end_s - 1) or self._is_own_at(reading.end_s)
+
+    def _is_own_at(self, at_s: int) -> bool:
+        contract = next((one for one in self._supplies if one.overlaps(at_s, at_s + 1)), None)
+        if contract is not None:
+            return contract in self._own
+        return at_s >= self._parameters.opens_s and self._was_owner(interval_at(self._parameters, at_s))
+
+    def _is_billed(self, interval: Interval) -> bool:
+        position = self._market.position(interval, self._resource)
+        return position is not None and position.owner in self._names
+
+
+class _Access(NamedTuple):
+    """The readings of a meter that a party may see. They all begin before `until_s`."""
+
+    until_s: int
+    covers: Callable[[Reading], bool]
+
+
+def _access(view: View, meter: str, names: list[str]) -> _Access | None:
+    if (device := device_of(view, meter)) is None:
+        return None
+    if _is_own(view, meter, device, names):
+        return _Access(INT64_MAX, lambda reading: True)
+    tenancy = _Tenancy(view, meter, device, names)
+    return _Access(tenancy.until_s, tenancy.covers) if tenancy.until_s else None
+
+
+def _checked_access(ledger: OpenLedger, party: str, meter: str) -> _Access:
     """Raise the same error for the meters of others and for unknown ones, so that it reveals nothing."""
-    view = ledger.state.view
-    if not _is_own(view, meter, device_of(view, meter), _names(ledger, party)):
+    if (access := _access(ledger.state.view, meter, _names(ledger, party))) is None:
         raise HTTPException(404, "you have no meter with this name")
+    return access
 
 
 def _meters(ledger: OpenLedger, party: str, content: bytes) -> Json:
-    names = _names(ledger, party)
-    likely = (item for item in ledger.state.view.items(DEVICE) if any(name.encode() in item[1] for name in names))
-    devices = {key.removeprefix(DEVICE).decode(): Device.decode(value) for key, value in likely}
-    own = [name for name, device in devices.items() if _is_own(ledger.state.view, name, device, names)]
+    view, names = ledger.state.view, _names(ledger, party)
+
+    def likely(prefix: bytes) -> list[tuple[bytes, bytes]]:
+        """Only entries that contain a name of the party are worth decoding."""
+        found = (item for item in view.items(prefix) if any(name.encode() in item[1] for name in names))
+        return [(key.removeprefix(prefix), value) for key, value in found]
+
+    connections = {name for name, _ in likely(region.PREFIX + region.RESOURCE_KEY)}
+    connections |= {Connection.decode(value).meter.encode() for _, value in likely(supply.PREFIX + supply.CONNECTION)}
+    meters = {name for name, _ in likely(DEVICE)}
+    meters |= {key.removeprefix(DEVICE) for name in connections for key, _ in view.items(DEVICE + name + b".")}
+    own = [name for name in map(bytes.decode, sorted(meters)) if _access(view, name, names)]
     return {"meters": own[:_METERS_MAX], "total": len(own)}
 
 
 def _readings(ledger: OpenLedger, party: str, content: bytes) -> Json:
     wanted = Readings.decode(content)
-    _check_meter(ledger, party, wanted.meter)
-    newest = ledger.readings.before(wanted.meter, INT64_MAX)
+    access = _checked_access(ledger, party, wanted.meter)
+    newest = ledger.readings.before(wanted.meter, access.until_s)
     span_s = min(wanted.last, _READINGS_MAX) * RegionIntervals.of(ledger.state.view).parameters.duration_s
-    found = ledger.readings.between(wanted.meter, newest.start_s - span_s, INT64_MAX) if newest else ()
+    found = ledger.readings.between(wanted.meter, newest.start_s - span_s, access.until_s) if newest else ()
     rows = [
         {"start_s": one.start_s, "end_s": one.end_s, "register_wh": str(one.register_wh), "version": one.version}
         for one in found[-_READINGS_MAX:]
+        if access.covers(one)
     ]
     return {"readings": rows}
 
@@ -149,8 +216,9 @@ def _readings(ledger: OpenLedger, party: str, content: bytes) -> Json:
 def _proven_reading(ledger: OpenLedger, party: str, content: bytes) -> Json:
     """Return the evidence for a reading. The browser derives the statement, and thus completes the proof file."""
     wanted = OneReading.decode(content)
-    _check_meter(ledger, party, wanted.meter)
-    for reading in ledger.readings.between(wanted.meter, wanted.start_s, min(wanted.start_s + 1, INT64_MAX)):
+    access = _checked_access(ledger, party, wanted.meter)
+    readings = ledger.readings.between(wanted.meter, wanted.start_s, min(wanted.start_s + 1, INT64_MAX))
+    for reading in filter(access.covers, readings):
         height, place, leaf = ledger.readings.place_of(reading)
         if batch := ledger.readings.batch(height, place):
             found = Found(ledger.receipts(height)[place], leaf, list(batch.leaves()))

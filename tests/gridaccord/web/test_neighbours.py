@@ -14,6 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from coordinator.economy.templates import TEMPLATES
+from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.ledger.machine.agreements import Accepted, proposals
 from coordinator.settings.contract_file import ContractTerms
 from gridaccord.billing.invoices import ledger
@@ -22,14 +23,16 @@ from gridaccord.billing.readings import folders
 from gridaccord.cli.accounts import contract
 from gridaccord.ledgers import verify
 from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.web.customers import OneReading, Readings
 from gridaccord.web.tariffs import FORMULAS
 from protos.gridaccord.v1 import service_pb2 as pb
-from tests.coordinator.economy.supply.town import Town, sale
+from tests.coordinator.economy.supply.town import START_S, Town, sale
+from tests.coordinator.ledger.support import seed_of
 from tests.gridaccord.billing.invoices.support import edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.support import MARKUP, serving
 from tests.gridaccord.web.test_invoices_in_browser import OPEN_ALL, words
-from tests.gridaccord.web.test_pages import GREEN, check_page, saved
+from tests.gridaccord.web.test_pages import GREEN, check_page, saved, sign_in
 from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
@@ -201,3 +204,49 @@ def test_the_browser_shows_what_is_open_when_the_records_use_every_field(node, b
     subprocess.run([sys.executable, "-I", verify.__file__, proof], check=True, capture_output=True)
     assert browser.errors == []
     assert wrong_invoice(chain_file(node.chain.path)) is None
+
+
+def test_a_household_sees_its_readings_of_a_meter_that_the_operator_runs(node, browser):
+    """Ben's meter has readings at 00:00, 01:00 and 02:00. He has a supply for the first hour, and later a bill.
+
+    Then Finn moves in, and sees none of them.
+    """
+    node.town.sunny_hour()
+    assert "ben must accept" in node.invoice().err
+    node.accept_all()
+    assert node.invoice().code == 0
+    key = node.folder / "ben.key"
+    key.write_text(seed_of("ben").hex())
+
+    def status(name, subject, request):
+        path = f"/api/chains/{node.chain.chain_id.hex()}/own/{subject}"
+        return served.ask(path, served.signed(node.chain, name, request.encode()))[0]
+
+    def shown_kwh():
+        sign_in(browser, served, key)
+        browser.wait_for("#readings table")
+        browser.run("meter.value = 'BEN.withdrawn'; meter.dispatchEvent(new Event('change'))")
+        return re.findall(r"9,\d+", browser.wait_for("#readings table", "9,000"))
+
+    browser.urls.clear()
+    with serving(node.home) as served:
+        assert shown_kwh() == ["9,004", "9,000"]
+        assert browser.run("[...meter.options].map((one) => one.value)") == ["BEN.injected", "BEN.withdrawn"]
+        browser.click("#readings button")
+        browser.wait_for(f"#reading-check {GREEN}", "01:00 is on the chain")
+        check_page(browser, 1400)
+        (last,) = (
+            one for one in node.chain.store.readings.between("BEN.withdrawn", 0, 2**40) if one.end_s == START_S + 7200
+        )
+        assert status("ben", "reading", OneReading("BEN.withdrawn", last.start_s)) == 404
+        assert status("anna", "readings", Readings("BEN.withdrawn", 24)) == 404
+        node.town.sunny_hour(1)
+        node.store()
+        assert shown_kwh() == ["9,008", "9,004", "9,000"]
+
+        sold = NamedResource("BEN", Resource("1", "finn", "load"))
+        assert node.town.agree("connection", sold, "carol", "finn", "ben", "alice") == ""
+        node.store()
+        key.write_text(seed_of("finn").hex())
+        sign_in(browser, served, key)
+        browser.wait_for("#readings", "no readings for you")
