@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import secrets
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -21,7 +20,7 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
-from gridaccord.billing.documents.links import signer_of, token_of
+from gridaccord.billing.documents.links import reader_token, signer_of
 from gridaccord.billing.documents.notes import checked_note, new_note
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.audit import CheckpointFile
@@ -58,13 +57,14 @@ def grant(
     days: Annotated[int, typer.Option(min=1, max=3660, help="Access ends after so many days.")] = 30,
     meter: Annotated[str, typer.Option(help="Needed only if you have several meters.")] = "",
 ) -> None:
-    """Give a permission, and print the link for the third party. It is printed only once."""
+    """Give a permission, and print the link for the third party. Your page shows it again."""
     customer = _customer(link)
     meters = sorted({one.meter for one in customer.about.contracts})
     if meter not in meters and (meter or len(meters) != 1):
         raise LinkError(printable(f"give --meter with one of your meters: {', '.join(meters) or 'you have none'}"))
-    token, note = token_of(secrets.token_bytes(32)), new_note(printable(to), printable(purpose))
+    note = new_note(printable(to), printable(purpose))
     checked_note(note, digest := hashlib.sha256(note.encode()).digest())
+    token = reader_token(customer.token, digest)
     period_s = _start_s(customer, first), _start_s(customer, last, 1)
     expires_s = _start_s(customer, datetime.now(customer.about.zone), days + 1)
     customer.act(Grant(signer_of(token).public_key, meter or meters[0], *period_s, expires_s, digest), note)

@@ -18,13 +18,6 @@ function ledgerOf(own) {
   return { invoices, payments, owed: total(items, "due"), pending: total(items, "open") - total(items, "due"), instalments };
 }
 
-function statusOf(one) {
-  if (one.due > 0n) return pill("bad", one.due === one.total ? "to pay" : `${Proof.money(one.due, one.currency)} to pay`);
-  if (one.cancels || one.isCancelled) return pill("", one.cancels ? `cancels invoice ${one.cancels}` : "cancelled");
-  if (one.due < 0n) return pill("good", "in your favour");
-  return one.open ? pill("", one.open > 0n ? "direct debit under way" : "transfer under way") : pill("good", "settled");
-}
-
 function invoiceDetails(shown, one) {
   const { figures } = one, cells = (place) => ["item", "terms", "quantity", "estimated", "price", "amount", "dates"].map((name) => figures[`${place}.${name}`]);
   const rows = one.lines.map((_, place) => cells(place)).map(([name, terms, quantity, estimated, price, amount, dates]) => (
@@ -34,7 +27,7 @@ function invoiceDetails(shown, one) {
   const savePage = async () => save(`invoice-${one.number}.html`, (await askOwn(chain, "page", uint(one.number, 4))).page);
   return [
     note(`${figures.period}, issued on ${figures.issued}. ${figures.relation} ${figures.saved}`),
-    grid(["Item", "Quantity", "Amount"], rows, "tnn", ["Total", "", figures.total]),
+    grid(["Item", "Quantity", "Amount"], rows, "tnn", ["Total", "", figures.total]), ...balanceOf(one),
     el("div", { class: "row" }, [about.can_record ? button("Save for printing", savePage) : "", saveProof(shown, "invoice", [one.supplier, one.customer, String(one.number)])]),
   ];
 }
@@ -70,12 +63,12 @@ function showContracts(shown, { invoices }) {
 function showTariffs() {
   put("tariffs", about.contracts.toReversed().flatMap((one) => [
     el("h3", {}, `${one.tariff} · meter ${one.meter} · ${one.until_s < LAST_S ? daysText(one.from_s, one.until_s) : `since ${dateText(one.from_s)}`}`),
-    el("ul", { class: "terms" }, one.terms.map((text) => el("li", {}, text)))]), note("These terms have no proof. The prices on each invoice have one."));
+    ...datedTerms(one.terms)]), note("These terms have no proof. The prices on each invoice have one."));
 }
 
 function showPermissions(permissions) {
   const revoke = async (one) => {
-    await act(join("X", uint(one.number, 4)));
+    await revokePermission(one.number);
     put("granted");
     await load();
   };
@@ -85,7 +78,8 @@ function showPermissions(permissions) {
       facts([["Readings", `meter ${one.meter}, ${daysText(one.from, one.until)}`], ["Given", momentText(one.granted)],
         one.revoked ? ["Revoked", momentText(one.revoked)] : ["Access", `up to ${dateText(one.expires - 1n)}`]]),
       one.log.length ? el("div", { class: "rows" }, grid(["Read on", "Readings"], one.log.toReversed().map((read) => [momentText(read.at), daysText(read.from, read.until)]), "tt")) : "",
-      state === "in force" && about.can_record ? el("div", { class: "row" }, button("Revoke", () => revoke(one))) : ""]);
+      state === "in force" && about.can_record ? el("div", { class: "row" }, button("Revoke", ({ target }) => whileDisabled(target, () => revoke(one)))) : "",
+      ...(state === "in force" && one.link ? [note(`The link for ${one.name}:`), linkToCopy(one.link)] : [])]);
   }) : note("You have given no permission."));
 }
 
@@ -110,6 +104,7 @@ const load = () => showProven(({ shown, holder, own, permissions }) => {
   if (holder.permission) return location.replace(`shared${location.hash}`);
   const ledger = ledgerOf(own);
   showMoney(shown, ledger);
+  showHowToPay(ledger, holder.customer);
   showContracts(shown, ledger);
   showTariffs();
   showPermissions(permissions);
@@ -119,13 +114,10 @@ const load = () => showProven(({ shown, holder, own, permissions }) => {
 });
 
 onSubmit("grant", async (fields) => {
-  const secret = () => Array.from(crypto.getRandomValues(new Uint8Array(26)), (byte) => "abcdefghijklmnopqrstuvwxyz234567"[byte % 32]).join("");
-  const [token, reader, [fromS, untilS]] = [secret(), fields.reader.value, chosenPeriod()], text = JSON.stringify({ salt: secret(), reader, purpose: fields.purpose.value });
-  await act(join("G", (await signerOfToken(token)).publicKey, sized(periods[fields.meter.selectedIndex].meter), uint(fromS, 8), uint(untilS, 8),
-    uint(dayStart(fields.expires.value, 1), 8), await Proof.digest(text)), text);
-  const link = new URL(`shared#${token}`, location).href;
-  put("granted", el("div", { class: "banner good" }, [el("b", {}, `Send this link to ${reader}`), el("p", {}, "It is shown only now. Whoever has it can read these readings."),
-    el("div", { class: "row" }, [el("input", { id: "reader-link", readonly: "", value: link, "aria-label": "Link" }), button("Copy", () => navigator.clipboard.writeText(link))])]));
+  const reader = fields.reader.value, [fromS, untilS] = chosenPeriod(), { meter } = periods[fields.meter.selectedIndex];
+  const link = await grantPermission({ reader, purpose: fields.purpose.value, meter, fromS, untilS, expiresS: dayStart(fields.expires.value, 1) });
+  put("granted", el("div", { class: "banner good" }, [el("b", {}, `Send this link to ${reader}`),
+    el("p", {}, "Whoever has it can read these readings. The permission below shows it again."), linkToCopy(link)]));
   byId("grant").reset();
   byId("granting").open = false;
   await load();

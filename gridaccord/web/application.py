@@ -46,7 +46,7 @@ _PAGES = {
     "market": (),
     "block": (),
     "customer": ("own", "templates", "words"),
-    "account": ("own", "link", "templates", "words"),
+    "account": ("own", "link", "templates", "words", "owing"),
     "shared": ("own", "link"),
     "operator": (),
     "verify": (),
@@ -137,6 +137,7 @@ class Site:
         self._recent_market, self._recent_status = _Recent(self._market_now), _Recent(self._status_now)
         routes = [
             Route("/api/market", self._recent_market.response),
+            Route("/api/challenge", self._challenge),
             Route("/api/blocks/{digest}", self._block_by_hash),
             Route("/api/chains/{chain}/blocks/{height}", self._block_at),
             Route("/api/chains/{chain}/checkpoint", self._checkpoint),
@@ -179,6 +180,10 @@ class Site:
     async def _market_now(self) -> object:
         document = await asyncio.get_running_loop().run_in_executor(self._thread, self._market.document)
         return document | {"audience": self._customers.audience.hex(), "now_ms": time.time_ns() // 10**6}
+
+    async def _challenge(self, request: Request) -> Response:
+        """Return what a page signs with each request. Unlike the summary of the market, this is never old."""
+        return json_reply({"audience": self._customers.audience.hex(), "now_s": int(time.time())})
 
     async def _status_now(self) -> object:
         def read_ledgers() -> dict[str, object]:

@@ -29,11 +29,15 @@ from coordinator.ledger.machine.readings import DURATION_MAX_S
 from coordinator.ledger.verification.proof_file import proof_of_receipt
 from coordinator.node.parties.series import ranges_of
 from gridaccord.billing.documents.notes import checked_note, note_file, store_note
+from gridaccord.billing.documents.page import with_current_link
 from gridaccord.billing.documents.writing import page_file
 from gridaccord.billing.invoices.customers import read_addresses
 from gridaccord.billing.invoices.ledger import open_ledger
+from gridaccord.billing.invoices.tariffs import read_tariffs
 from gridaccord.web.ledgers import Json, OpenLedger
-from gridaccord.web.tariffs import terms_in_words
+from gridaccord.web.owing import open_items
+from gridaccord.web.price_history import dated_terms
+from gridaccord_base.errors import GridAccordError
 from topology.errors import GridError
 
 _READ_LASTS_S, _PAGE_S, _PAGE_SPAN_S = 3600, 0.2, 40 * DAY_S
@@ -82,27 +86,21 @@ class Visit:
         found: Json = {"notes": notes, "can_record": bool(self.folder), "zone": prices.time_zone if prices else "UTC"}
         if holder.permission:
             return found
-        address = None
+        address, settings = None, None
         with suppress(GridError):  # A mistake in the table must not keep a customer from revoking a permission.
             address = read_addresses(self.folder).get(holder.customer) if self.folder else None
+        with suppress(GridAccordError):
+            settings = read_tariffs(self.folder) if self.folder else None
         contracts = [
             {
                 **{"meter": meter, "from_s": one.from_s, "until_s": one.until_s, "tariff": one.tariff},
-                "terms": list(terms_in_words(books, one, min(max(self.now_s, one.from_s), one.until_s - 1))),
+                "terms": dated_terms(books, one, settings, self.now_s),
             }
             for meter in self._meters()
             for one in self._consents.supplies(holder, meter)
         ]
-        return found | {"name": address.name if address else "", "contracts": contracts} | self._open_items(books)
-
-    def _open_items(self, books: SupplyBooks) -> Json:
-        """Return the amounts as texts, because JavaScript rounds large numbers. The page checks their sum."""
-        account = Receivables(books, self.holder.supplier).of(self.holder.customer)
-        items = [
-            {"number": item.document.number if item.document else 0, "open": str(item.open), "due": str(item.due)}
-            for item in account.items.values()
-        ]
-        return {"open_items": items, "instalments": str(account.instalments)}
+        found |= {"name": address.name if address else "", "contracts": contracts}
+        return found | open_items(Receivables(books, holder.supplier).of(holder.customer), address, settings)
 
     def _meters(self) -> list[str]:
         """Return the meters that may be the customer's. Only connections that contain its id are worth decoding."""
@@ -115,7 +113,9 @@ class Visit:
         invoice = SupplyBooks.of(self.ledger.state.view).invoice(holder.supplier, holder.customer, number)
         if holder.permission or not (invoice and self.folder and (file := page_file(self.folder, invoice)).exists()):
             raise HTTPException(404, "this server has no such page for you; ask your supplier for the invoice")
-        return {"page": file.read_text("utf-8")}
+        link, chain_id = self._consents.link(holder), self.ledger.genesis.chain_id
+        assert link is not None, "the customer has signed with it"
+        return {"page": with_current_link(file.read_text("utf-8"), self.folder, chain_id, holder.customer, link)}
 
     def series(self, content: bytes) -> Json:
         """Return some proofs of readings, without their statements, and the intervals next to events."""

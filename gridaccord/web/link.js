@@ -4,10 +4,21 @@ let chain, about;
 addEventListener("hashchange", () => location.reload());
 
 const signerOfToken = async (token) => signerOfSeed(hex(await Proof.digest(`gridaccord/link/${token}`)));
+const ownToken = () => location.hash.slice(1).toLowerCase();
+const LETTERS = "abcdefghijklmnopqrstuvwxyz234567";
+const tokenOf = (bytes) => [...bytes].map((byte) => byte.toString(2).padStart(8, "0")).join("").match(/.{5}/g).slice(0, 26).map((bits) => LETTERS[parseInt(bits, 2)]).join("");
+
+// A third party's link follows from the customer's link and the hash of the note, as in billing/documents/links.py.
+async function readerOf(noteHash) {
+  const token = tokenOf(await Proof.digest(`gridaccord/reader/${ownToken()}/${hex(noteHash)}`));
+  return { link: new URL(`shared#${token}`, location).href, publicKey: (await signerOfToken(token)).publicKey };
+}
+const linkToCopy = (link) => el("div", { class: "row" }, [
+  el("input", { class: "reader-link", readonly: "", value: link, "aria-label": "Link for the third party" }), button("Copy", () => navigator.clipboard.writeText(link))]);
 
 // Find the chain that knows the link, and return the checked entries of its holder.
 async function linked() {
-  const token = location.hash.slice(1).toLowerCase();
+  const token = ownToken();
   if (!/^[a-z2-7]{26}$/.test(token)) throw new Error("This link is incomplete. After the # it needs 26 letters and digits.");
   needKeys();
   signer = await signerOfToken(token);
@@ -22,7 +33,9 @@ async function linked() {
     const log = reads.filter((read) => read.permission === one.number);
     Proof.need(holder.permission || BigInt(log.length) === one.reads, "permission: a read is missing");
     const { reader: name = `Permission ${one.number}`, purpose = "not known to this server" } = JSON.parse(text ?? "{}");
-    return { ...one, name, purpose, log };
+    // The links of earlier releases were random, and cannot be made again.
+    const reader = await readerOf(one.note);
+    return { ...one, name, purpose, log, link: Proof.same(reader.publicKey, one.reader) ? reader.link : "" };
   }));
   return { shown, holder, own, permissions };
 }
@@ -44,7 +57,7 @@ async function showProven(show) {
 
 const inZone = (locale, options) => (seconds) => new Intl.DateTimeFormat(locale, { timeZone: about.zone, ...options }).format(Number(seconds) * 1000);
 const dateText = inZone("en-GB", { dateStyle: "medium" }), momentText = inZone("en-GB", { dateStyle: "medium", timeStyle: "short" });
-const isoDay = inZone("sv-SE", { dateStyle: "short" }), nowS = () => Math.floor(Date.now() / 1000);
+const isoDay = inZone("sv-SE", { dateStyle: "short" });
 const daysText = (fromS, untilS) => `${dateText(fromS)} to ${dateText(Number(untilS) - 1)}`;
 // Return the first moment of a local day, or of the day after it.
 function dayStart(day, later = 0) {
@@ -64,13 +77,32 @@ function periodFields({ first, last }, fromS, untilS) {
 async function act(content, text = "") {
   await askOwn(chain, "consent", join(sized(text), signer.publicKey, await signed(chain, 6, content), content));
 }
-// Run the handler of a form with its button disabled, so that a second click does nothing.
+// A failed request does not show that nothing happened: its answer may be lost, or another tap came first. The chain decides.
+async function actOnce(isDone, content, text) {
+  await act(content, text).catch(async (error) => {
+    if (!(await linked().then(({ permissions }) => permissions.some(isDone), () => false))) throw error;
+  });
+}
+const revokePermission = (number) => actOnce((one) => one.number === number && one.revoked, join("X", uint(number, 4)));
+
+// Give a permission, and return the third party's link. Another try with the same terms keeps the salt, and so gives no second one.
+const salts = new Map();
+async function grantPermission(terms) {
+  const { reader, purpose, meter, fromS, untilS, expiresS } = terms, tried = JSON.stringify(terms);
+  if (!salts.has(tried)) salts.set(tried, tokenOf(crypto.getRandomValues(new Uint8Array(32))));
+  const text = JSON.stringify({ salt: salts.get(tried), reader, purpose }), noteHash = await Proof.digest(text), { link, publicKey } = await readerOf(noteHash);
+  await actOnce((one) => one.link === link, join("G", publicKey, sized(meter), uint(fromS, 8), uint(untilS, 8), uint(expiresS, 8), noteHash), text);
+  salts.delete(tried);
+  return link;
+}
+
+// Keep a button disabled during its work, so that a second tap does nothing.
+async function whileDisabled(pressed, work) {
+  pressed.disabled = true;
+  await work().finally(() => { pressed.disabled = false; });
+}
 function onSubmit(id, work) {
-  byId(id).addEventListener("submit", attempt(async ({ target }) => {
-    const pressed = target.querySelector("button");
-    pressed.disabled = true;
-    await work(target.elements).finally(() => { pressed.disabled = false; });
-  }));
+  byId(id).addEventListener("submit", attempt(({ target }) => whileDisabled(target.querySelector("button"), () => work(target.elements))));
 }
 
 // Readings. The table is made from the checked bytes. Only the energy next to an event of the meter has no proof.

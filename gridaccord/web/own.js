@@ -2,7 +2,8 @@
 
 const { hex, unhex, join, uint, sized, record, layouts, abs } = Proof;
 const PAGES_MAX = 200, TRIES = 30;
-let signer;
+let signer, serverAheadMs = 0;
+const nowS = () => Math.floor((Date.now() + serverAheadMs) / 1000);
 
 function needKeys() {
   if (!crypto.subtle) throw new Error("Your browser can use a key only at an address with https or localhost.");
@@ -15,9 +16,11 @@ async function signerOfSeed(seed) {
 const signed = async (chain, type, payload) => new Uint8Array(await crypto.subtle.sign("Ed25519", signer.key, join("gridaccord/sign1", unhex(chain.id), uint(type, 4), payload)));
 
 // Send a request as coordinator/node/parties/requests.py defines it, in a protobuf envelope of type 4.
+// It bears the server's time, because a phone's clock may be wrong. The server still refuses a copy after five minutes.
 async function askOwn(chain, subject, content) {
-  const { audience } = await ask("market");
-  const payload = join(signer.publicKey, unhex(audience), uint(Math.floor(Date.now() / 1000), 8), sized(content));
+  const { audience, now_s: serverS } = await ask("challenge");
+  serverAheadMs = serverS * 1000 - Date.now();
+  const payload = join(signer.publicKey, unhex(audience), uint(serverS, 8), sized(content));
   const length = payload.length < 128 ? [payload.length] : [128 + (payload.length % 128), payload.length >> 7];
   return ask(`chains/${chain.id}/own/${subject}`, { method: "POST", body: join([8, 4, 18], length, payload, [26, 64], await signed(chain, 4, payload)) }, TRIES);
 }

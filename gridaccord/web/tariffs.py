@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.records import FOREVER_S, Item, Supply
 from coordinator.economy.supply.tariffs import MARKET, Community, Component, PriceList, Rate, SharingKey, VatRates
 from coordinator.economy.templates import TEMPLATES
@@ -33,19 +31,6 @@ _SENTENCES = {
     Item.MONTHS: "You pay {price} per month",
     Item.PEAK: "You pay {price} per kW of each month's highest power",
 }
-
-
-def terms_in_words(books: SupplyBooks, supply: Supply, at_s: int) -> Iterator[str]:
-    """Yield a sentence for each price that a contract has at a time."""
-    prices = books.price_list(supply.supplier, at_s)
-    if prices is not None:
-        community = books.community(supply.community, at_s) if supply.community else None
-        sales = [sale for sale in prices.sales if supply.customer in (sale.seller, sale.buyer)]
-        # A sale ends with the supply of either side.
-        current = (other for _, other in books.supplies() if other.overlaps(at_s, at_s + 1)) if sales else ()
-        supplied = {other.customer for other in current if other.supplier == supply.supplier}
-        running = tuple(sale for sale in sales if {sale.seller, sale.buyer} <= supplied)
-        yield from prices_in_words(replace(prices, sales=running), community, supply, at_s)
 
 
 def prices_in_words(prices: PriceList, community: Community | None, supply: Supply, at_s: int) -> Iterator[str]:

@@ -84,6 +84,7 @@ class Visitor:
         if found is None:
             raise LinkError("this is no link; give all of it, in quotes: it ends in # and 26 letters and digits")
         self.address, self._signer, self.checkpoint = found[1], signer_of(found[2]), checkpoint
+        self.token = found[2]
         market = self._call(_Market, "market")
         refusal = LinkError(f"{self.address} does not know this link; check it, or ask for a new one")
         for chain in market.chains:

@@ -1,4 +1,4 @@
-// The terms of a market's contracts in words. templates.js maps each formula that has words to the name of its template.
+// The terms of contracts and tariffs in words. templates.js maps each formula that has words to the name of its template.
 // In the sentences, {name:unit} stands for a value of the contract.
 
 const AGREED = "{shared_price:price}, instead of the market's price.";
@@ -53,4 +53,15 @@ function contractFacts(one, asset, unitWh, dayText, moneyText) {
     ["Notice", Number(one.notice) % 86400 ? `${number(Number(one.notice) / 86400, 2)} days` : plural(Number(one.notice) / 86400, "day")],
     one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${moneyText(abs(one.owed))}`],
   ]);
+}
+
+// Return the parts that show the prices of a supply contract, as price_history.py gives them. It needs the days of link.js, and account.js.
+function datedTerms({ at_s: atS, is_today: isToday, current, later, earlier }) {
+  const dates = ({ from_s: fromS, until_s: untilS }) => (untilS < LAST_S ? daysText(fromS, untilS) : `${fromS > nowS() ? "from" : "since"} ${dateText(fromS)}`);
+  const list = (terms) => el("ul", { class: "terms" }, terms.map((one) => el("li", {}, [one.text, el("br"), el("small", { class: "note" }, dates(one))])));
+  return [
+    note(isToday ? "Prices today" : `Prices on ${dateText(atS)}`), current.length ? list(current) : note("This server knows no prices for that day."),
+    ...(later.length ? [note("Later prices"), list(later)] : []),
+    ...(earlier.length ? [el("details", {}, [el("summary", {}, "Earlier prices"), list(earlier)])] : []),
+  ];
 }

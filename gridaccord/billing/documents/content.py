@@ -102,6 +102,10 @@ def is_collected(invoice: Invoice, address: Address) -> bool:
     return bool(address.mandate) and invoice.currency == "EUR" and invoice.due > 0 and not invoice.cancels
 
 
+def due_day(invoice: Invoice, settings: TariffFile) -> date:
+    return local_day(invoice, invoice.issued_s) + timedelta(settings.pay_within_days)
+
+
 def content_of(
     invoice: Invoice, address: Address, settings: TariffFile, say: Language, link: str = "", *, is_draft: bool = False
 ) -> Content:
@@ -167,7 +171,7 @@ class _Parts:
         if invoice.due <= 0:
             yield self.phrase("You need not pay anything for this invoice.")
             return
-        day = Text(self._say.date(local_day(invoice, invoice.issued_s) + timedelta(settings.pay_within_days)), "strong")
+        day = Text(self._say.date(due_day(invoice, settings)), "strong")
         if is_collected(invoice, address):
             yield self.phrase(WE_COLLECT, date=day)
             yield [Text(mandate_text(self._say, address, settings.supplier))]

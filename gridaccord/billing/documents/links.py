@@ -15,7 +15,7 @@ from pathlib import Path
 
 import segno
 
-from coordinator.consensus.signing import Ed25519Signer
+from coordinator.consensus.signing import Ed25519Signer, Signer
 from coordinator.economy.consent import LINKS, LINKS_AT_ONCE, NO_KEY, Consents, Holder, Link, Links
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.keys import create_key, load_key
@@ -33,6 +33,11 @@ def signer_of(token: str) -> Ed25519Signer:
     return Ed25519Signer(hashlib.sha256(f"gridaccord/link/{token}".encode()).digest())
 
 
+def reader_token(token: str, note_hash: bytes) -> str:
+    """Return a third party's token. It follows from the customer's token, so that the customer can get it again."""
+    return token_of(hashlib.sha256(f"gridaccord/reader/{token}/{note_hash.hex()}".encode()).digest())
+
+
 def customer_link(web_address: str, token: str) -> str:
     return f"{web_address.rstrip('/')}/account#{token}"
 
@@ -42,6 +47,27 @@ def code_of(link: str) -> segno.QRCode:
     return segno.make_qr(link, error="m", mask=2)
 
 
+def _secret_of(key: Signer, chain_id: bytes) -> bytes:
+    return key.sign(b"gridaccord/links" + chain_id)
+
+
+def _token(secret: bytes, customer: str, number: int) -> str:
+    return token_of(hmac.digest(secret, number.to_bytes(4) + customer.encode(), "sha256"))
+
+
+def _checked_token(file: Path, secret: bytes, customer: str, link: Link) -> str:
+    token = _token(secret, customer, link.number)
+    if signer_of(token).public_key != link.public_key:
+        remedy = "restore the file, or replace all links with `gridaccord customer link FOLDER --all --replace`"
+        raise KeyFileError(f"{file}: the link of {customer} was made with another secret; {remedy}")
+    return token
+
+
+def stored_token(folder: Path, chain_id: bytes, customer: str, link: Link) -> str:
+    """Return the token of a link that the chain has. It writes nothing. Raises KeyFileError."""
+    return _checked_token(folder / SECRET, _secret_of(load_key(folder / SECRET), chain_id), customer, link)
+
+
 class Tokens:
     """The tokens of a supplier's customers."""
 
@@ -49,13 +75,10 @@ class Tokens:
         """Raises KeyFileError."""
         self._file, self._ledger = folder / SECRET, ledger
         key = load_key(self._file) if self._file.exists() else create_key(self._file)
-        self._secret = key.sign(b"gridaccord/links" + ledger.genesis.chain_id)
+        self._secret = _secret_of(key, ledger.genesis.chain_id)
 
     def _link(self, customer: str) -> Link | None:
         return Consents.of(self._ledger.view).link(Holder(self._ledger.supplier, customer))
-
-    def _token(self, customer: str, number: int) -> str:
-        return token_of(hmac.digest(self._secret, number.to_bytes(4) + customer.encode(), "sha256"))
 
     def is_erased(self, customer: str) -> bool:
         return (link := self._link(customer)) is not None and link.public_key == NO_KEY
@@ -67,10 +90,7 @@ class Tokens:
         for customer in wanted:
             link = self._link(customer)
             assert link is not None, "it was just registered"
-            tokens[customer] = self._token(customer, link.number)
-            if signer_of(tokens[customer]).public_key != link.public_key:
-                remedy = "restore the file, or replace all links with `gridaccord customer link FOLDER --all --replace`"
-                raise KeyFileError(f"{self._file}: the link of {customer} was made with another secret; {remedy}")
+            tokens[customer] = _checked_token(self._file, self._secret, customer, link)
         return tokens
 
     async def replace(self, customers: Iterable[str], erase: bool = False) -> None:
@@ -80,4 +100,4 @@ class Tokens:
 
     def _next(self, customer: str, erase: bool) -> Link:
         number = link.number + 1 if (link := self._link(customer)) else 1
-        return Link(number, NO_KEY if erase else signer_of(self._token(customer, number)).public_key)
+        return Link(number, NO_KEY if erase else signer_of(_token(self._secret, customer, number)).public_key)

@@ -213,7 +213,7 @@ def test_a_permission_is_given_used_and_revoked(browser: Browser, street: Path, 
         browser.run("grant.elements.last.value = '2025-02-16'")
         browser.click("#grant button")
         browser.wait_for("#granted", MARKUP)
-        shared = browser.run("document.getElementById('reader-link').value")
+        shared = browser.run("document.querySelector('#granted .reader-link').value")
         check_page(browser, width)
 
         browser.open(shared, width)
