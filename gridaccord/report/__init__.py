@@ -25,6 +25,7 @@ incidents  the diagnostics of a run, with those about its results from the ledge
 answers    the answers of the verification, as the command prints them
 page       the page with its style, scripts and data
 study_feeders  the bidding feeders of a study
+study_limits  the limits of a study at which more room would have saved most
 study      the data for the same page, from the folder of a study
 plot       the payments of contracts as an SVG file
 day_tasks  verifies the days of a long run as Ray tasks

@@ -20,6 +20,7 @@ from gridaccord.report.ranking import ranked_feeders
 from gridaccord.report.security import page_security
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.report.study_feeders import feeder_frames
+from gridaccord.report.study_limits import dearest_limits
 from gridaccord.report.totals import page_totals, total_texts, totals_json
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
@@ -134,7 +135,7 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
         "lost": {name: steps.values(energy_mwh / overview.hours) for name, energy_mwh in lost_mwh.items()},
         "bidding": {"feeders": ranked_feeders(frames, steps.values)} if frames else None,
         "stores": _stores(study, steps),
-        "savings": _limits(study, steps),
+        "savings": dearest_limits(study, outline.get("lines", ()), steps),
     }
     return page(document, manifest["name"], manifest["versions"], outline.get("places"))
 
@@ -231,19 +232,3 @@ def _duration_curve(values: pd.Series[float], hours: pd.Series[float]) -> list[f
     passed_h = hours.reindex(ordered.index).cumsum().to_numpy()
     count = min(len(values), MOST_STEPS)
     return shortened(ordered.to_numpy()[np.searchsorted(passed_h, np.linspace(0, passed_h[-1], count))])
-
-
-def _limits(study: StoredStudy, steps: Steps) -> list[dict[str, object]]:
-    """Return the limits at which one more MW would have saved most."""
-    hours = study.intervals["hours"]
-    binds = study.shadow_prices >= LEAST_CONGESTION_PER_MWH
-    saving_per_mw = study.shadow_prices.where(binds, 0.0).mul(study.cost_hours, axis=0).sum()
-    return [
-        {
-            "name": name,
-            "hours": float(hours[binds[name]].sum()),
-            "saving_per_mw": float(saving_per_mw[name]),
-            "binding_share": steps.values(binds[name]),
-        }
-        for name in _largest(saving_per_mw)
-    ]
