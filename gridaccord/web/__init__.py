@@ -10,9 +10,11 @@ tariffs      tariffs in words
 holders      what a link opens: invoices, consent, and readings with proofs
 visitor      opens a link without a browser
 customers    a customer's own entries and readings
+funds        collateral and accounts, for the operator
 operators    the health of the nodes, held readings and suspects
 application  the routes, who may use them, and how much work they may cause
 
 Each page has a file `<page>.html` and a script `<page>.js`. `shell.js` has what all pages share, `own.js` signs
-requests, and `link.js` opens links. The report provides the style and the charts, and `ledgers` the checks of proofs.
+requests, `regions.js` adds up a party's regions, and `link.js` opens links. The report provides the style and the
+charts, and `ledgers` the checks of proofs.
 """

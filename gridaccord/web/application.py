@@ -31,6 +31,7 @@ from gridaccord.operation.serving.limits import Limits
 from gridaccord.operation.serving.replies import json_reply
 from gridaccord.web import blocks, operators
 from gridaccord.web.customers import Customers
+from gridaccord.web.funds import Funds
 from gridaccord.web.grid import Grid
 from gridaccord.web.holders import Recording
 from gridaccord.web.ledgers import Folder
@@ -45,7 +46,7 @@ REQUESTS_PER_S, REQUESTS_BURST = 300, 600
 _PAGES = {
     "market": (),
     "block": (),
-    "customer": ("own", "templates", "words"),
+    "customer": ("own", "regions", "templates", "words"),
     "account": ("own", "link", "templates", "words"),
     "shared": ("own", "link"),
     "operator": (),
@@ -133,6 +134,7 @@ class Site:
         self._public, self._private = Share(self._thread, 0.05), Share(self._thread, 0.25)
         self._market, self._customers = Market(folder), Customers(folder)
         self._grid = Grid(folder)
+        self._funds = Funds(folder)
         self._clients: LRUCache[str, Bucket] = LRUCache(4096)
         self._recent_market, self._recent_status = _Recent(self._market_now), _Recent(self._status_now)
         routes = [
@@ -182,7 +184,8 @@ class Site:
 
     async def _status_now(self) -> object:
         def read_ledgers() -> dict[str, object]:
-            return operators.metering(self._folder) | {"grid": self._grid.document(time.time())}
+            figures = {"grid": self._grid.document(time.time()), "funds": self._funds.document()}
+            return operators.metering(self._folder) | figures
 
         stored = await asyncio.get_running_loop().run_in_executor(self._thread, read_ledgers)
         return stored | await operators.health(self._folder)

@@ -7,7 +7,7 @@ const CHARGE_TITLES = {
   "deficit of parent": "Share of a deficit in the region above", "surplus of parent": "Share of a surplus in the region above",
 };
 const chargeTitle = (reason) => CHARGE_TITLES[reason] ?? reason[0].toUpperCase() + reason.slice(1);
-let region, intervalS = 3600, spanDays = 1, loads = 0, own;
+let region, chosenRegions, intervalS = 3600, spanDays = 1, loads = 0, own;
 
 async function signerOf(file) {
   const seed = (await file.slice(0, 200).text()).trim();
@@ -73,9 +73,10 @@ function billDetails(bill) {
       [bill.estimated ? "Estimated" : "Metered", energy(-bill.energy), "", cash(-bill.credited)]),
     note([
       "Energy that you take is positive, and energy that you feed in is negative. ",
+      bill.isSuspended ? "The market was suspended, so energy has the suspension price unless it was scarce. " : "",
       bill.spread ? `A difference from the schedule has a price that is worse by ${price(bill.spread)}. ` : "",
       bill.estimated ? "A reading was missing or suspected, so the energy is an estimate. " : "", bill.version > 1n ? `This is version ${bill.version} of the bill. ` : ""]),
-    el("div", { class: "row" }, [saveProof(own.shown, "bill", [bill.resource, Proof.time(bill.start)]),
+    el("div", { class: "row" }, [saveProof(bill.shown, "bill", [bill.resource, Proof.time(bill.start)]),
       pill(agrees ? "good" : "bad", agrees ? "✓ recomputed in your browser" : "✕ your browser gets another sum")]),
   ];
 }
@@ -83,7 +84,8 @@ function billDetails(bill) {
 function showBills(count) {
   const bills = [...own.bills, ...own.charges].sort((one, other) => other.start - one.start);
   put("bills", bills.slice(0, count).map((bill) => item([
-    [when(bill.start), " ", el("small", {}, [bill.reason ?? bill.resource, bill.estimated ? " · estimated" : "", bill.supplier ? ` · on the account of ${bill.supplier}` : ""])],
+    [when(bill.start), " ", el("small", {}, [bill.reason ?? bill.resource, bill.region && ` in ${bill.region}`, bill.estimated ? " · estimated" : "", bill.supplier ? ` · on the account of ${bill.supplier}` : ""]),
+      bill.isSuspended ? " " : "", bill.isSuspended ? pill("bad", "market suspended") : ""],
     bill.version ? withUnit(-bill.energy) : "", bill.version || bill.reason ? el("b", {}, inAsset(-bill.credited)) : pill("", "scheduled"),
   ], () => billDetails(bill))), bills.length ? [] : note("You have no bills in this period."),
   bills.length > count ? el("div", { class: "row" }, button(`Show more (${number(bills.length - count)} left)`, () => showBills(count * 4))) : []);
@@ -93,17 +95,16 @@ function contractDetails(one) {
   return [
     contractFacts(one, own.asset, scale.wh, dayAndYear, inAsset),
     el("details", {}, [el("summary", {}, "Your cost in each interval"), el("div", { class: "rows" }, grid(["Interval", own.asset, ""], one.paid.toReversed().map((paid) => (
-      [when(paid.start), cash(paid.cost), saveProof(own.shown, "payment", [one.id, Proof.time(paid.start)])])), "snn"))]),
-    el("div", { class: "row" }, saveProof(own.shown, "contract", [one.id])),
+      [when(paid.start), cash(paid.cost), saveProof(one.shown, "payment", [one.id, Proof.time(paid.start)])])), "snn"))]),
+    el("div", { class: "row" }, saveProof(one.shown, "contract", [one.id])),
   ];
 }
 
 function showContracts() {
-  const nowS = Math.max(0, ...own.bills.map((bill) => bill.start)) || Number(own.shown.header.timeMs) / 1000;
-  const state = (one) => (one.owed ? pill("bad", "money is owed") : one.ended <= nowS ? pill("", "ended") : one.start > nowS ? pill("", "not begun") : pill("good", "in force"));
+  const state = (one) => (one.owed ? pill("bad", "money is owed") : one.ended <= one.nowS ? pill("", "ended") : one.start > one.nowS ? pill("", "not begun") : pill("good", "in force"));
   put("contracts", own.contracts.length ? [note("A contract adds its payments to the bills of the market, or refunds them."), ...own.contracts.map((one) => item([
-    [one.name, " ", el("small", {}, `with ${one.isPayee ? one.payer : one.payee}`)], state(one), el("b", {}, inAsset(total(one.paid, "cost"))),
-  ], () => contractDetails(one)))] : note("You have no contracts. You pay the prices of the market."));
+    [one.name, " ", el("small", {}, `with ${one.isPayee ? one.payer : one.payee}${one.region && ` in ${one.region}`}`)], state(one), el("b", {}, inAsset(total(one.paid, "cost"))),
+  ], () => contractDetails(one)))] : note(`You have no contracts in ${own.regions}. There, you pay the prices of the market.`));
 }
 
 const covered = (one) => ({ ...one, covered: one.claimed < one.used ? one.claimed : one.used });
@@ -124,7 +125,7 @@ function showSummary() {
   const used = total(own.matched, "used"), share = used ? Number(total(own.matched.map(covered), "covered")) / Number(used) : null;
   const isSupplied = billed.some((bill) => bill.supplier && bill.supplier !== own.name);
   const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "charged"}`;
-  const debts = [own.unpaid, ...own.contracts.map((one) => (one.isPayee ? -one.owed : one.owed))];
+  const debts = [...own.unpaid, ...own.contracts.map((one) => (one.isPayee ? -one.owed : one.owed))];
   const debt = (name, sign) => {
     const micro = debts.map((one) => one * sign).filter((one) => one > 0n).reduce((before, one) => before + one, 0n);
     return micro ? tile(name, cash(micro, 2), own.asset, "the account could not cover this yet", sign > 0n) : [];
@@ -136,7 +137,7 @@ function showSummary() {
     tile("Fed into the grid", energy(total(given, "energy"), 1), scale.unit, ""),
     tile("Balance", cash(own.balance, 2), own.asset, "on your account"));
   const all = [...ofMarket, ...paid].map((one) => one.start).sort((one, other) => one - other), [first, last] = [all[0], all.at(-1)];
-  put("period", `${own.name}${all.length ? ` · ${when(first)} to ${when(last + length)}` : ""} · times in ${ZONE}`);
+  put("period", `${own.name} in ${own.regions}${all.length ? ` · ${when(first)} to ${when(last + length)}` : ""} · times in ${ZONE}`);
   byId("energy").hidden = !all.length;
   if (!all.length) return;
   const starts = Array.from({ length: (last - first) / length + 1 }, (_, at) => first + at * length);
@@ -170,7 +171,7 @@ async function checkReading(meter, row) {
   })().catch((error) => badMark("This reading is not proven", error)));
 }
 
-const lastIntervals = () => Math.ceil((spanDays * 86400) / intervalS);
+const lastIntervals = (lengthS = intervalS) => Math.ceil((spanDays * 86400) / lengthS);
 async function showReadings() {
   const meter = byId("meter").value;
   put("reading-check");
@@ -189,19 +190,25 @@ const load = attempt(async () => {
   byId("inside").hidden = true;
   put("check", note("Loading and checking your data …"));
   try {
-    intervalS = Number(decoded(await excerpt(region, 0)).duration);
-    const found = decoded(await excerpt(region, lastIntervals()));
+    const found = [];
+    for (const chain of chosenRegions) found.push(decoded(await excerpt(chain, lastIntervals(Number(decoded(await excerpt(chain, 0)).duration)))));
+    const joined = together(found), hasNothing = joined.isEmpty && !(await askOwn(region, "meters", [])).total;
     if (turn !== loads) return;
-    own = found;
+    if (hasNothing) return put("check", nothingOf(joined.name));
+    intervalS = Number(found[0].duration);
+    own = joined;
   } catch (error) {
     put("check");
     return put("check", badMark("Your data is not proven, so it is not shown", error));
   }
-  const isLarge = own.bills.some((bill) => abs(bill.energy) >= 1000000n || abs(bill.power * bill.duration) >= 1000000n * 3600n);
+  // A trader has no bills, so its contracts decide. Payments of 10 or more in an interval are not a household's.
+  const isLarge = own.bills.length ? own.bills.some((bill) => abs(bill.energy) >= 1000000n || abs(bill.power * bill.duration) >= 1000000n * 3600n)
+    : own.contracts.some((one) => one.paid.some(({ cost }) => abs(cost) >= 10 * MICRO));
   Object.assign(scale, isLarge ? { wh: 1e6, unit: "MWh", places: 2 } : { wh: 1e3, unit: "kWh", places: 4 });
   put("check", goodMark(`Proven as of ${exactly(own.shown.header.timeMs)}`, own.shown));
   byId("inside").hidden = false;
   showSummary();
+  showRegions(own, (micro) => cash(micro, 2));
   showBills(BILLS_AT_ONCE);
   showContracts();
   showCertificates();
@@ -224,7 +231,8 @@ byId("key").addEventListener("change", attempt(async ({ target }) => {
   signer = await signerOf(file).finally(() => { target.value = ""; });
   const regions = await ownRegions();
   [byId("door").hidden, byId("bar").hidden] = [true, false];
-  choices("region", regions.map((chain) => [area(chain.name), () => { region = chain; load(); }]));
+  const offered = [...(regions.length > 1 ? [["All regions", regions]] : []), ...regions.map((chain) => [area(chain.name), [chain]])];
+  choices("region", offered.map(([name, chains]) => [name, () => { [region] = chosenRegions = chains; load(); }]));
 }));
 choices("span", [["Day", 1], ["Week", 7], ["Month", 31]].map(([name, days]) => [name, () => { spanDays = days; if (region) load(); }]));
 byId("meter").addEventListener("change", attempt(showReadings));

@@ -41,6 +41,7 @@ class Region(NamedTuple):
     price_per_mwh: float | None
     next_gate_s: int | None
     gate_closure_s: int
+    is_suspended: bool
 
 
 class Ties(NamedTuple):
@@ -103,7 +104,8 @@ class Grid:
         is_current = interval is not None and (bool(rules.stepper) or now_s < interval.end_s)
         closed = books.due(int(1000 * now_s))
         next_gate_s = None if rules.stepper else (closed.end_s if closed else rules.opens_s) - rules.gate_closure_s
-        return Region(name, rules.asset, interval, is_current, price, next_gate_s, rules.gate_closure_s)
+        is_suspended = interval is not None and books.is_suspended(interval)
+        return Region(name, rules.asset, interval, is_current, price, next_gate_s, rules.gate_closure_s, is_suspended)
 
     def _ties(self, ledger: OpenLedger, now_s: float | None) -> Ties | None:
         """Return the interval under way, or without a time the last one. Its statements follow the end before it."""

@@ -13,7 +13,8 @@ function showChosen() {
   const period = `${when(one.start_s)}–${timeOf(one.start_s + one.duration_s)}`;
   put("tiles", Object.entries(one.prices).map(([region, price]) => {
     const alone = one.coupled === false || one.excluded.includes(region);
-    return tile(area(region), number(price, 2), unit, alone ? `${period}; cleared alone` : period, alone);
+    const marks = [alone && "cleared alone", one.suspended.includes(region) && "market suspended"].filter(Boolean);
+    return tile(area(region), number(price, 2), unit, [period, ...marks].join("; "), marks.length);
   }), one.borders.length ? tile("Trade between regions", number(sum(one.borders.map((border) => Math.abs(border.mw))) * power.factor, 1), power.unit, period) : []);
   const rows = one.borders.map((border) => [
     pairOf(border.mw < 0 ? { from: border.to, to: border.from } : border), number(Math.abs(border.mw) * power.factor, 1), number(border.price, 2), percent(border.loading)]);
@@ -27,6 +28,20 @@ function showLines(name, title, unit, digits, series) {
   fit(`${name}-chart`, (width) => stepLines({ width, across: "time", title, unit, series, format }));
   put(`${name}-key`, legend(series.map((one) => [one.name, one.color, one.dash ?? null])),
     values(["Interval", ...series.map((one) => one.name)], () => labels.map((label, at) => [label, ...series.map((one) => number(one.values[at], digits))])));
+}
+
+// Intervals that follow each other, with the same suspended regions, are one period.
+function showSuspended() {
+  const periods = [];
+  intervals.forEach((one, at) => {
+    const names = one.suspended.map(area).join(", "), last = periods.at(-1), endS = one.start_s + one.duration_s;
+    if (last?.names === names && last.endS === one.start_s) last.endS = endS;
+    else if (names) periods.push({ names, at, startS: one.start_s, endS });
+  });
+  byId("suspended").hidden = !periods.length;
+  put("suspended", el("b", {}, "The market was suspended"),
+    el("p", {}, "In these periods, energy has the suspension price unless it was scarce. A rule sets that price, and not the offers."),
+    el("div", { class: "row" }, periods.map(({ names, at, startS, endS }) => button(`${when(startS)} to ${when(endS)}: ${names}`, () => choose(at)))));
 }
 
 function showIntervals() {
@@ -45,6 +60,7 @@ function showIntervals() {
     { name: area(region), color: regionColor(region), dash: regionDash(region), values: intervals.map((one) => one.prices[region]) })));
   showLines("flow", "Flows between regions", power.unit, 1, pairs.map((name, at) => (
     { name, color: REGION_COLORS.at(-1 - ((at + 1) % REGION_COLORS.length)), values: intervals.map((one) => one.borders.find((border) => pairOf(border) === name)).map((border) => border && border.mw * power.factor) })));
+  showSuspended();
   showChosen();
 }
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Opened, Outcome, SettlementId, decode_event
@@ -28,6 +29,13 @@ from topology.units import W_PER_MW
 
 INTERVALS, _SETTLEMENTS = 168, 48
 _VERSIONS = 200
+
+
+class _Price(NamedTuple):
+    """A region's average price in an interval. In a suspended market, a rule has set it."""
+
+    per_mwh: float | None = None
+    is_suspended: bool = False
 
 
 @dataclass
@@ -119,12 +127,12 @@ class Market:
     def __init__(self, folder: Folder) -> None:
         self._folder = folder
         self._hubs: dict[Chain, _Hub] = {}
-        self._prices: dict[Chain, dict[Interval, float | None]] = {}
+        self._prices: dict[Chain, dict[Interval, _Price]] = {}
 
     def document(self) -> Json:
         """Return the chains, the recent intervals, and the recent settlements of the first hub's `members`."""
         chains, hub, asset, regions = list[Json](), _Hub(), "", dict[str, None]()
-        prices: dict[str, dict[Interval, float | None]] = {}
+        prices: dict[str, dict[Interval, _Price]] = {}
         members: tuple[str, ...] = ()
         for chain in self._folder.chains():
             with chain.opened() as ledger:
@@ -151,7 +159,8 @@ class Market:
                 {
                     "start_s": interval.start_s,
                     "duration_s": interval.duration_s,
-                    "prices": {name: known.get(interval) for name, known in prices.items()},
+                    "prices": {name: known.get(interval, _Price()).per_mwh for name, known in prices.items()},
+                    "suspended": [name for name, known in prices.items() if known.get(interval, _Price()).is_suspended],
                     **hub.intervals.get(interval, {"coupled": None, "excluded": [], "borders": [], "height": None}),
                 }
                 for interval in intervals[-INTERVALS:]
@@ -200,11 +209,11 @@ def _described(chain: Chain, ledger: OpenLedger) -> Json:
     }
 
 
-def _prices(books: RegionIntervals, known: dict[Interval, float | None]) -> dict[Interval, float | None]:
+def _prices(books: RegionIntervals, known: dict[Interval, _Price]) -> dict[Interval, _Price]:
     """Return the average prices of a region's last intervals. The price of an interval never changes."""
     if (topic := books.scheduled_topic) is None:
         return {}
     length_s, end_s = topic.interval.duration_s, topic.interval.end_s
     starts = range(end_s - length_s, max(books.parameters.opens_s, end_s - INTERVALS * length_s) - 1, -length_s)
     intervals = (Interval(start_s, length_s) for start_s in starts)
-    return {one: known[one] if one in known else price_per_mwh(books, one, "") for one in intervals}
+    return {one: known.get(one) or _Price(price_per_mwh(books, one, ""), books.is_suspended(one)) for one in intervals}

@@ -14,7 +14,7 @@ function powerUnit(powersW) {
 
 function showMarket({ now_s, regions }) {
   const price = (region) => (region.is_current
-    ? tile(`Price in ${area(region.name)}`, number(region.price_per_mwh, 2), `${region.asset}/MWh`, periodOf(region.interval))
+    ? tile(`Price in ${area(region.name)}`, number(region.price_per_mwh, 2), `${region.asset}/MWh`, `${periodOf(region.interval)}${region.is_suspended ? "; market suspended" : ""}`, region.is_suspended)
     : tile(`Price in ${area(region.name)}`, "–", "", region.interval ? `no schedule since ${when(region.interval.end_s)}` : "no schedule has begun", region.interval));
   const [next] = regions.filter((region) => known(region.next_gate_s)).sort((first, second) => first.next_gate_s - second.next_gate_s);
   const gate = ({ next_gate_s, gate_closure_s }) => {
@@ -64,22 +64,23 @@ function showGrid(now) {
   whenChanged("ties", now.ties, () => showTies(now.ties));
 }
 
-function showAlerts(unsorted, hasNodes) {
+function showAlerts(unsorted, hasNodes, isOver) {
   const isCritical = (alert) => alert.rank === "critical";
   const alerts = unsorted.toSorted((first, second) => isCritical(second) - isCritical(first) || (first.since_ms ?? Infinity) - (second.since_ms ?? Infinity) || 0);
   // The grid comes first, so a line above it points to what cannot wait.
   const critical = alerts.filter(isCritical);
-  byId("urgent").hidden = !critical.length;
-  put("urgent", critical.length ? [el("b", {}, plural(critical.length, "critical alert")), el("p", {}, [
-    withCode(critical[0].problem), " ", button("Show the remedies", () => byId("attention").scrollIntoView())])] : []);
   // One cause often alerts several nodes. Problems with the same remedy stand together.
   const grouped = (rows, field) => [...Map.groupBy(rows, (one) => one[field])];
+  const named = ([problem, same]) => [el("b", {}, `${same.map((one) => one.node).join(", ")}: `), ...withCode(problem)];
+  byId("urgent").hidden = !critical.length;
+  put("urgent", critical.length ? [el("b", {}, plural(critical.length, "critical alert")), el("p", {}, [
+    named(grouped(critical, "problem")[0]), " ", button("Show the remedies", () => byId("attention").scrollIntoView())])] : []);
   const line = ([problem, same]) => el("p", {}, [
-    same[0].rank ? [pill(isCritical(same[0]) ? "bad" : "", same[0].rank), " "] : "", el("b", {}, `${same.map((one) => one.node).join(", ")}: `), withCode(problem),
+    same[0].rank ? [pill(isCritical(same[0]) ? "bad" : "", same[0].rank), " "] : "", named([problem, same]),
     same[0].rank ? [" ", el("time", {}, same[0].since_ms ? `raised ${exactly(same[0].since_ms)}` : "raised just now")] : ""]);
   put("alerts", alerts.length
     ? grouped(alerts, "remedy").map(([remedy, same]) => el("div", { class: same[0].rank === "warning" ? "alert mild" : "alert" }, [grouped(same, "problem").map(line), el("p", { class: "soft" }, withCode(remedy))]))
-    : note(hasNodes ? "Nothing needs your attention." : "No node is running in this folder, so there are no alerts."));
+    : note(hasNodes ? "Nothing needs your attention." : isOver ? "The run is complete, and its nodes have stopped." : "No node is running in this folder, so there are no alerts."));
 }
 
 function showNodes(nodes) {
@@ -96,22 +97,22 @@ function showNodes(nodes) {
   ])));
 }
 
-function showMoney(nodes) {
-  // Several nodes can have a chain. Each line comes from the one with the newest block.
-  const chains = nodes.flatMap((node) => node.chains).sort((first, second) => first.height - second.height);
-  const newest = (entries) => [...new Map(entries).values()];
-  const lines = (field, name) => newest(chains.flatMap((chain) => chain[field].map((row) => [`${chain.name} ${row[name]} ${row.asset}`, { ...row, chain: chain.name }])));
+function showMoney(chains) {
+  const lines = (field) => chains.flatMap((chain) => chain[field].map((row) => ({ ...row, chain: chain.name })));
+  const asOf = (field) => note(`From the ledgers, as of ${exactly(Math.min(...chains.filter((chain) => chain[field].length).map((chain) => chain.time_ms)))}.`);
   const units = (micro) => number(micro / 1e6, 2);
   const state = (row) => pill(row.low ? "bad" : "good", row.low ? "low" : "covered");
-  const regions = lines("collateral", "region");
-  const accounts = lines("accounts", "owner");
-  byId("money").hidden = !regions.length && !accounts.length;
-  put("collateral", el("div", { class: "rows" }, grid(["Region", "State", "Debt", "Reserved", "Free", "Limit"], regions.map((row) => [
+  const regions = lines("collateral");
+  const accounts = lines("accounts");
+  byId("money").hidden = !chains.length;
+  byId("collateral").parentElement.hidden = !regions.length;
+  byId("accounts").parentElement.hidden = !accounts.length;
+  put("collateral", asOf("collateral"), el("div", { class: "rows" }, grid(["Region", "State", "Debt", "Reserved", "Free", "Limit"], regions.map((row) => [
     `${row.region} (${row.asset})`, state(row), ...[row.debt_micro, row.reserved_micro, row.free_micro, row.limit_micro].map(units)]), "tsnnnn")),
   note(withCode("A negative debt is a claim. `gridaccord bank statement` says who pays whom.")));
-  put("accounts", el("div", { class: "rows" }, grid(["Account", "State", "Balance", "Unpaid bills", "Free"], accounts.map((row) => [
+  put("accounts", asOf("accounts"), el("div", { class: "rows" }, grid(["Account", "State", "Balance", "Unpaid bills", "Free"], accounts.map((row) => [
     `${row.chain}:${row.owner} (${row.asset})`, state(row), ...[row.balance_micro, row.debt_micro, row.free_micro].map(units)]), "tsnnn")),
-  newest(chains.map((chain) => [chain.name, chain])).flatMap((chain) => [
+  chains.flatMap((chain) => [
     chain.more_short_accounts ? note(`In ${chain.name}, ${plural(chain.more_short_accounts, "more account is", "more accounts are")} low.`) : [],
     chain.unsettled_micro ? note(`For suspended intervals, ${chain.name} still ${chain.unsettled_micro > 0 ? "expects" : "holds back"} ${units(Math.abs(chain.unsettled_micro))}.`) : [],
     chain.surplus_micro ? note(`A surplus of ${units(chain.surplus_micro)} can be paid out in ${chain.name}.`) : []].flat()));
@@ -123,15 +124,19 @@ function showOrders(orders) {
     note(withCode("An approver reads an order with `gridaccord contract show FOLDER ID`, and signs it with `gridaccord contract accept FOLDER ID`.")));
 }
 
-function showMetering({ held, held_total, suspects, suspects_total }) {
+function showMetering({ held, held_total, suspects, suspects_total, awaits_search }) {
   put("held", held.length ? [
     note(withCode("These readings are not billed yet. `gridaccord readings show HOME METER` shows the meter's history. Then record its exchange or rollover, or correct the reading.")),
     el("div", { class: "rows" }, grid(["Meter", "Time", "Reason"], held.map((one) => [`${one.meter} (${one.region})`, when(one.end_s), one.reason]), "tst")),
     someOf(held, held_total)].flat() : note("The gateways in this folder hold back no readings."));
+  const suspect = (one) => [`${one.bus ? `all households at ${one.bus}` : one.meter} (${one.region})`, ...(known(one.found_s)
+    ? [`by the validators, ${when(one.found_s)}`, `${number(one.missing_per_mille / 10, 1)} % of the reading`]
+    : ["after the run, in all its readings", `${number(one.missing_share * 100, 1)} % of the true energy`])];
   put("suspects", suspects.length ? [
-    note("The validators found that these meters show too little. Inspect them, or have a check meter installed."),
-    el("div", { class: "rows" }, grid(["Meter", "Found", "Missing"], suspects.map((one) => [`${one.meter} (${one.region})`, when(one.found_s), `${number(one.missing_per_mille / 10, 1)} %`]), "tsn")),
-    someOf(suspects, suspects_total)].flat() : note("No meter is suspected."));
+    note("These meters show too little. Inspect them, or have a check meter installed."),
+    el("div", { class: "rows" }, grid(["Meter", "Found", "Missing"], suspects.map(suspect), "ttt")),
+    someOf(suspects, suspects_total)].flat()
+    : note(awaits_search ? "The validators suspect no meter so far. The run's report also searches all its readings." : "No meter is suspected."));
 }
 
 function showEvents(events) {
@@ -144,7 +149,7 @@ function showStatus(status) {
   const { nodes } = status, alerts = nodes.flatMap((one) => one.alerts.map((alert) => ({ ...alert, node: one.name })));
   const answering = nodes.filter((one) => one.answers).length, latencies = nodes.flatMap((one) => one.chains.map((chain) => chain.finality_ms)).filter(known);
   const open = alerts.length + status.held_total + status.suspects_total;
-  showState(open ? "bad" : nodes.length ? "good" : "calm", open ? "Needs attention" : nodes.length ? "● Healthy" : "No node running");
+  showState(open ? "bad" : nodes.length ? "good" : "calm", open ? "Needs attention" : nodes.length ? "● Healthy" : status.is_over ? "Run complete" : "No node running");
   put("tiles", nodes.length ? [
     tile("Nodes", `${answering} of ${nodes.length}`, "", "answer", answering < nodes.length),
     tile("Finality", latencies.length ? number(Math.max(...latencies)) : "–", "ms", "median of the slowest chain"),
@@ -152,19 +157,34 @@ function showStatus(status) {
   tile("Held readings", number(status.held_total), "", "wait for a decision", status.held_total),
   tile("Suspected meters", number(status.suspects_total), "", "show too little", status.suspects_total));
   showGrid(status.grid);
-  whenChanged("alerts", [alerts, nodes.length], () => showAlerts(alerts, nodes.length));
+  whenChanged("alerts", [alerts, nodes.length, status.is_over], () => showAlerts(alerts, nodes.length, status.is_over));
   whenChanged("nodes", nodes, () => showNodes(nodes));
-  whenChanged("money", nodes, () => showMoney(nodes));
+  whenChanged("money", status.funds, () => showMoney(status.funds));
   const orders = nodes.flatMap((one) => one.orders ?? []);
   whenChanged("orders", orders, () => showOrders(orders));
-  whenChanged("metering", [status.held, status.held_total, status.suspects], () => showMetering(status));
+  whenChanged("metering", [status.held, status.held_total, status.suspects, status.awaits_search], () => showMetering(status));
   whenChanged("events", status.events, () => showEvents(status.events));
+}
+
+// Keep a token, or with an empty one sign out.
+function keep(token) {
+  sessionStorage.setItem("token", token);
+  byId("door").hidden = Boolean(token);
+  byId("bar").hidden = !token;
+}
+
+function refuse() {
+  keep("");
+  byId("inside").hidden = true;
+  showState("", "");
+  complain(new Error("This token is not valid. The server makes a new one at each start, unless it has a token file."));
 }
 
 function enter(token) {
   history.replaceState(null, "", location.pathname);
-  sessionStorage.setItem("token", token);
-  byId("door").hidden = Boolean(token);
+  // A token has up to 200 printable ASCII characters. Any other text may not fit into a header, and so gets no answer.
+  if (!/^[!-~]{0,200}$/.test(token)) return refuse();
+  keep(token);
   if (!token) return;
   keepFresh(async () => {
     try {
@@ -172,10 +192,7 @@ function enter(token) {
       byId("inside").hidden = false;
     } catch (error) {
       if (error.status !== 401) throw error;
-      byId("inside").hidden = true;
-      showState("", "");
-      enter("");
-      complain(new Error("This token is not valid. The server makes a new one at each start, unless it has a token file."));
+      refuse();
       return false;
     }
   });
@@ -183,6 +200,6 @@ function enter(token) {
 
 entitle("Operator", `Grid, alerts, money and meters · times in ${ZONE}`);
 byId("door").addEventListener("submit", attempt(() => enter(byId("token").value.trim())));
-byId("leave").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });
+byId("leave").addEventListener("click", () => { keep(""); location.reload(); });
 addEventListener("hashchange", () => location.reload());
 enter(location.hash.slice(1) || sessionStorage.getItem("token") || "");

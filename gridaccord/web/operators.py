@@ -1,4 +1,4 @@
-"""The operator's page: the health of the nodes, alerts with remedies, debts, held readings and suspected meters."""
+"""The operator's page: the health of the nodes, alerts with remedies, held readings and suspected meters."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.orders import waiting_orders
 from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
+from gridaccord.runs.results.tables import FOLDER as TABLES
+from gridaccord.runs.results.tables import StoredTables
 from gridaccord.runs.runner.run_folder import COMPLETE
 from gridaccord.web.ledgers import Folder, Json
 from gridaccord_base.errors import GridAccordError
@@ -32,7 +34,7 @@ async def health(folder: Folder) -> Json:
     """Ask the folder's nodes for their status. The nodes of a complete run have stopped, and are not asked."""
     is_over = folder.run is not None and folder.run.manifest().get("state") == COMPLETE
     homes = [] if is_over or folder.needs_no_node else [one for one in folder.homes() if (one / "node.yaml").is_file()]
-    return {"nodes": await asyncio.gather(*map(_node, homes))}
+    return {"nodes": await asyncio.gather(*map(_node, homes)), "is_over": is_over}
 
 
 async def _node(home: Path) -> Json:
@@ -58,11 +60,6 @@ async def _node(home: Path) -> Json:
             "advice": chain.advice,
             "waiting": chain.waiting_transactions,
             "finality_ms": chain.finality_p50_us / 1000 if chain.finality_samples else None,
-            "collateral": [_fields(region) for region in chain.collateral],
-            "accounts": [_fields(account) for account in chain.accounts],
-            "more_short_accounts": chain.more_short_accounts,
-            "unsettled_micro": chain.unsettled_micro,
-            "surplus_micro": chain.surplus_micro,
         }
         for chain in status.chains
     ]
@@ -74,10 +71,6 @@ async def _node(home: Path) -> Json:
 
 def _silent_node(home: Path, alert: Json) -> Json:
     return {"name": home.resolve().name, "answers": False, "alerts": [alert], "chains": [], "peers": []}
-
-
-def _fields(message: pb.Collateral | pb.Funds) -> Json:
-    return {field.name: getattr(message, field.name) for field in message.DESCRIPTOR.fields}
 
 
 def _without_status(home: Path, error: GridAccordError) -> Json:
@@ -129,7 +122,9 @@ def _alert(problem: str, remedy: str, rank: str = "", since_ms: int | None = Non
 
 def metering(folder: Folder) -> Json:
     """Return the readings that gateways hold back, the suspected meters, and the last events of a run."""
-    held, suspects = list[Json](), list[Json]()
+    held = list[Json]()
+    of_run = _suspects_of_run(folder)
+    found = list(of_run or ())
     for chain in (chain for chain in folder.chains() if chain.is_region):
         for home in folder.homes():
             held += [
@@ -137,20 +132,48 @@ def metering(folder: Folder) -> Json:
                 for column, reason in refused_readings(state_folder(home, chain.name) / STORE_FILE)
             ]
         with chain.opened() as ledger:
-            findings = RegionIntervals.of(ledger.state.view).suspects.findings()
-        for finding in list(findings.values())[-1:]:
-            about = {"region": chain.name, "found_s": finding.last.end_s}
-            suspects += [
-                {**about, "meter": row.meter, "missing_per_mille": row.missing_per_mille}
-                for row in finding.suspects.rows
-            ]
+            found += _suspects_of_validators(chain.name, RegionIntervals.of(ledger.state.view))
+    # If both searches name a suspect, the validators' finding is shown, because bills follow it.
+    suspects = {(row["region"], row["bus"] or row["meter"]): row for row in found}
     return {
         "held": held[:_ROWS_MAX],
         "held_total": len(held),
-        "suspects": suspects[:_ROWS_MAX],
+        "suspects": list(suspects.values())[:_ROWS_MAX],
         "suspects_total": len(suspects),
+        "awaits_search": folder.run is not None and of_run is None,
         "events": None if folder.is_node else _last_events(folder.path / "events.jsonl"),
     }
+
+
+def _suspects_of_validators(region: str, books: RegionIntervals) -> Iterator[Json]:
+    """Yield the latest finding. A feeder meter stands for all households at its `bus`."""
+    for finding in list(books.suspects.findings().values())[-1:]:
+        buses = {f"{name}.feeder": resource.bus for name, resource in books.resources().items()}
+        for row in finding.suspects.rows:
+            place = {"region": region, "meter": row.meter, "bus": buses.get(row.meter)}
+            yield place | {"found_s": finding.last.end_s, "missing_per_mille": row.missing_per_mille}
+
+
+def _suspects_of_run(folder: Folder) -> list[Json] | None:
+    """Return the suspects that a run's report lists, or None without its tables.
+
+    Validators search once a day by default, so a short run ends before they find anything.
+    """
+    if folder.run is None:
+        return None
+    try:
+        rows = StoredTables(folder.path / TABLES)["suspects"].to_pylist()
+    except OSError:
+        return None
+    return [
+        {
+            "region": row["region"],
+            "meter": row["device"],
+            "bus": None if row["device"] else row["bus"],
+            "missing_share": row["missing_share"],
+        }
+        for row in rows
+    ]
 
 
 def _last_events(file: Path) -> list[Json]:

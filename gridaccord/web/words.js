@@ -37,6 +37,8 @@ function inWords(contract, asset, unitWh) {
 function contractFacts(one, asset, unitWh, dayText, moneyText) {
   const words = inWords(one, asset, unitWh);
   const reasons = { formula: "its formula failed", price: "a bus had no price", unpaid: "a debt was not paid", owner: "its meter changed owner" };
+  const binding = [el("code", {}, [one.formula, ...one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`)].join("; ")),
+    note(`It gives the payment for each interval. Money is in millionths of ${asset}, prices are per MWh, and "billed" is the market's bill.`)];
   return facts([
     ["Sides", `${one.payer} pays ${one.payee}`], ["Period", `${dayText(one.start)} to ${dayText(one.ended)}`],
     one.problem && ["Ended because", reasons[one.problem] ?? one.problem], ["Applies to", `${one.covers ? `${Number(one.covers) / 1e4} % of ` : ""}${one.resources[0]}`],
@@ -45,10 +47,10 @@ function contractFacts(one, asset, unitWh, dayText, moneyText) {
     // The chain stores the typed terms without checking them, so the formula that it runs stays on the page.
     !words && one.pays && ["As proposed", [
       el("code", {}, [one.pays, ...one.quantities.map(([name, value]) => `${name} = ${value}`), `zone ${one.zone}`].join("; ")),
-      note('Only the formula below binds. This page does not compare the two, but "gridaccord contract show" does.'),
+      note('Only the formula that the chain runs is binding. This page does not compare the two, but "gridaccord contract show" does.'),
+      el("details", {}, [el("summary", {}, "The formula that the chain runs"), ...binding]),
     ]],
-    !words && ["Own formula", [el("code", {}, one.formula), note(`It gives the payment for each interval. Money is in millionths of ${asset}, prices are per MWh, and "billed" is the market's bill.`)]],
-    !words && one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
+    !words && !one.pays && ["Own formula", binding],
     (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${moneyText(one.payerDeposit)}; ${one.payee}: ${moneyText(one.payeeDeposit)}`],
     ["Notice", Number(one.notice) % 86400 ? `${number(Number(one.notice) / 86400, 2)} days` : plural(Number(one.notice) / 86400, "day")],
     one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${moneyText(abs(one.owed))}`],

@@ -18,6 +18,7 @@ from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import ACCOUNT
 from coordinator.ledger.machine.accounts import OWED
+from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
 from coordinator.node.between.following import FollowedChain
@@ -38,18 +39,17 @@ _REFILL_NEUTRAL = "collect the debts that `gridaccord status` shows, or let the 
 class Money:
     """The money on a chain in one state. Spending is estimated once in each hour of the market, since that is slow."""
 
-    def __init__(self, chain: ChainHost | FollowedChain, earlier: Money | None) -> None:
-        view = chain.durable_state.view
-        self.chain = chain.genesis.name
+    def __init__(self, genesis: Genesis, view: View, earlier: Money | None) -> None:
+        self.chain = genesis.name
         self._sources = [view.tree.part(prefix) for prefix in _SOURCES]
         self.surplus_micro = surplus_micro(view)
         self.unsettled_micro = open_micro(RegionIntervals.of(view))
-        self.regions = region_covers(view) if chain.genesis.has_module(ESCROW_HUB.name) else []
+        self.regions = region_covers(view) if genesis.has_module(ESCROW_HUB.name) else []
         topic = RegionIntervals.of(view).scheduled_topic
         self._hour: int = 0 if topic is None else topic.interval.start_s // SECONDS_PER_HOUR
         estimate = earlier._spending_micro if earlier and earlier._hour == self._hour else None
         self._spending_micro: dict[str, int] = estimate or expected_spending_micro(view)
-        covers = account_covers(view, self._spending_micro) if chain.genesis.has_module(ESCROW_REGION.name) else []
+        covers = account_covers(view, self._spending_micro) if genesis.has_module(ESCROW_REGION.name) else []
         self.debtors = sorted((cover for cover in covers if cover.debt), key=lambda cover: -cover.debt)
         self.low = [cover for cover in covers if cover.is_low and not cover.debt]
         self._by_owner = grouped((cover.owner, cover) for cover in covers)
@@ -97,10 +97,10 @@ class Money:
                 low=cover.is_low,
             )
 
-    def fill_accounts(self, status: pb.ChainStatus, organization: str) -> None:
-        """Add the organization's accounts, the neutral account, and the first of those that are short of money."""
+    def fill_accounts(self, status: pb.ChainStatus, *organizations: str) -> None:
+        """Add the organizations' accounts, the neutral account, and the first of those that are short of money."""
         short = [*self.debtors, *self.low]
-        listed = dict.fromkeys((*self._usual_accounts(organization), *short[:_SHORT_ACCOUNTS_MAX]))
+        listed = dict.fromkeys((*self._usual_accounts(*organizations), *short[:_SHORT_ACCOUNTS_MAX]))
         status.surplus_micro = self.surplus_micro
         status.unsettled_micro = max(-INT64_MAX, min(self.unsettled_micro, INT64_MAX))
         status.more_short_accounts = sum(cover not in listed for cover in short)
@@ -127,12 +127,13 @@ class Money:
             metrics.unpaid_bills.labels(self.chain).set(sum(cover.debt for cover in self.debtors) / MICRO)
             metrics.surplus.labels(self.chain).set(self.surplus_micro / MICRO)
 
-    def _usual_accounts(self, organization: str) -> list[AccountCover]:
+    def _usual_accounts(self, *organizations: str) -> list[AccountCover]:
         neutral = self._by_owner.get(NEUTRAL.decode(), [])
         # The state has no entry for an empty account.
-        empty = {cover.asset: AccountCover(organization, cover.asset, 0, 0, 0, 0) for cover in neutral}
-        by_asset = empty | {cover.asset: cover for cover in self._by_owner.get(organization, ())}
-        return [*by_asset.values(), *neutral]
+        empty = (AccountCover(name, cover.asset, 0, 0, 0, 0) for name in organizations for cover in neutral)
+        stored = (cover for name in organizations for cover in self._by_owner.get(name, ()))
+        own = {(cover.owner, cover.asset): cover for cover in (*empty, *stored)}
+        return [*own.values(), *neutral]
 
 
 _latest: WeakKeyDictionary[ChainHost | FollowedChain, Money] = WeakKeyDictionary()
@@ -142,5 +143,5 @@ def money_of(chain: ChainHost | FollowedChain) -> Money:
     """Return the money in a chain's durable state. It is computed again only after money has moved."""
     money = _latest.get(chain)
     if money is None or not money.is_current(chain.durable_state.view):
-        _latest[chain] = Money(chain, money)
+        _latest[chain] = Money(chain.genesis, chain.durable_state.view, money)
     return _latest[chain]

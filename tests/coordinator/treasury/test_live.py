@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import time
 import urllib.request
@@ -20,7 +19,8 @@ from benchmarks.processes import SERVE
 from gridaccord.cli import app
 from gridaccord.cli.accounts.bank import _usual_asset
 from gridaccord.cli.consortium.remote import remote_region
-from gridaccord.web.operators import _node
+from gridaccord.web.funds import Funds
+from gridaccord.web.ledgers import Folder
 from tests.coordinator.node.consortium_harness import WITHIN_S
 from tests.coordinator.treasury.support import EUR
 from tests.gridaccord.web.browser import opened_browser
@@ -121,7 +121,7 @@ def check_debts_are_shown(town: Path, upland: Path) -> None:
     settings = yaml.safe_load((town / "node.yaml").read_text())
     outside = json.loads(run("status", upland, "--address", settings["listen"], "--json"))["chains"]
     assert [(len(chain["collateral"]), chain["accounts"]) for chain in outside] == [(2, []), (0, [])]
-    assert asyncio.run(_node(town))["chains"][0]["collateral"] == outside[0]["collateral"]
+    assert Funds(Folder(town)).document()[0]["collateral"] == outside[0]["collateral"]
     wanted = {
         'gridaccord_free_collateral{asset="EUR",chain="hub",region="town"} 20.0',
         'gridaccord_unpaid_bills{chain="town"} 5.0',

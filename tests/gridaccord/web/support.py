@@ -97,7 +97,7 @@ class Village:
         self.run_hour(1, 40)
         self.run_hour(2, 55)
         assert self.region.state(Topic(hour(1), Step.SUSPECTS), Suspects((Suspect("meter-a", 250),)).encode()) == ""
-        self._store_blocks()
+        self.store_blocks()
         (home / "gateway" / MARKUP).mkdir(parents=True)
         with closing(GatewayStore(home / "gateway" / MARKUP / STORE_FILE)) as gateway:
             gateway.add_readings(batch.columns)
@@ -109,9 +109,9 @@ class Village:
         """Clear and bill an hour, and store the new blocks."""
         self.region.clear(hour(number), price * 10**6, load_w)
         self.region.bill(hour(number), load_wh, unit_wh)
-        self._store_blocks()
+        self.store_blocks()
 
-    def _store_blocks(self) -> None:
+    def store_blocks(self) -> None:
         for one in self.chain.blocks[self.store.state.header.height :]:
             self.store.commit([replace(one, batches=self._batches.get(one.block.header.height, {}))])
 

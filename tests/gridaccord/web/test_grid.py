@@ -118,7 +118,7 @@ def test_the_page_shows_the_grid_first_and_ranks_the_alerts(browser, market, mon
         assert resources["load-e2"][:4] == [f"\N{MINUS SIGN}{mw:.2f}" for mw in (3, 3, 3.6, 0.6)]
         assert resources["unit-chp"][:4] == ["9.00", "9.00", "no reading", "\N{EN DASH}"]
         assert rows(browser, "#ties") == {"tie-T1": ["full, 100 %", "east → west", "6.00", "6.00"]}
-        assert "critical alert" in browser.text("#urgent")
+        assert re.search(r"critical alerts?\s+grid: The gateway of chain east", browser.text("#urgent"))
         first = browser.text("#alerts .alert")
         assert re.match(
             r"critical grid: The gateway of chain east has been stopped.* raised 1 Jan 2025, 00:\d\d", first

@@ -299,3 +299,4 @@ def test_the_operator_sees_a_peer_and_then_the_node_fail(browser: Browser, tmp_p
             check_page(browser, 360)
             cluster.kill("alpha")
             browser.wait_for("#alerts", "gridaccord serve")
+            assert "alpha: The node does not answer" in browser.text("#urgent")
