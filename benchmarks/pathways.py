@@ -181,7 +181,8 @@ def drawn_system(seed: int, bus_count: int, days: int) -> System:
                 columns[site.id] = daylight * (0.5 - 0.2 * winter + 0.15 * noise(24))
         weather[f"weather{year}"] = pd.DataFrame(columns, times).round(4)
     grid = Grid("ring", 100, tuple(map(Bus, buses)), lines, tuple(units), convention="matpower")
-    series = Series([*times.to_pydatetime()], {("weight", "all"): np.full(len(hours), HOURS_PER_YEAR / len(hours))})
+    weights_h = np.full(len(hours), HOURS_PER_YEAR / len(hours))
+    series = Series(tuple(start.isoformat() for start in times), {("weight", "all"): weights_h})
     return System(Case(grid, tuple(costs), series), sites, weather)
 
 
@@ -216,7 +217,7 @@ def write_plan(system: System, folder: Path) -> None:
         years[name] = [
             {"file": f"{name}.csv", "column": column, "id": column}
             | ({"element": "available", "per_mw": True} if " " in column else {"element": "demand", "unit": "MW"})
-            for column in table
+            for column in table.columns
         ]
     (folder / "years.yaml").write_text(yaml.safe_dump({"years": years}))
 
@@ -224,7 +225,7 @@ def write_plan(system: System, folder: Path) -> None:
 def write_network(system: System, folder: Path) -> None:
     """Write `network.nc`, with an element for each year of building, and the weather years as scenarios."""
     grid = system.case.grid
-    times = next(iter(system.weather.values())).index.tz_localize(None)
+    times = pd.DatetimeIndex(next(iter(system.weather.values())).index).tz_localize(None)
     network = pypsa_library("").Network()
     network.set_snapshots(times)
     network.investment_periods = [period.year for period in PERIODS]
@@ -259,7 +260,7 @@ def write_network(system: System, folder: Path) -> None:
             network.add("StorageUnit" if site.kind == "battery" else "Generator", f"{site.id} {period.year}", **keys)
     network.set_scenarios(dict.fromkeys(system.weather, 1 / len(system.weather)))
     demand_mw = {}
-    shares = {}
+    shares: dict[tuple[str, str], FloatArray] = {}
     for name, table in system.weather.items():
         for column, series in table.items():
             values = np.tile(series, len(PERIODS))
