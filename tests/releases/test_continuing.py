@@ -100,8 +100,11 @@ def test_a_run_with_voltages_has_the_same_tables_and_keeps_its_ac_check(since_0_
 
 
 def test_a_sweep_computes_the_same_prices(each_release):
+    """Its CSV folder has resistances in a loop. So it takes the changelog's step that keeps the earlier flows."""
     stored = pq.read_table("sweep/results.parquet").to_pylist()[1]
     combination = read_sweep(Path("inputs/sweep.yaml")).combinations[1]
+    system = combination.scenario.case / "system.csv"
+    system.write_text(f"{system.read_text().rstrip()}\nconvention,pglib\n")
     row = row_of(run_day(combination.scenario, combination.study, read_case(combination.scenario.case)))
     prices = {name: value for name, value in stored.items() if name.startswith("lmp_")}
     assert len(prices) == (6 if "lmp_mean" in prices and "lmp_weighted" in prices else 3)
