@@ -30,7 +30,7 @@ def dearest_limits(study: StoredStudy, lines: Sequence[Line], steps: Steps) -> l
     """Return the limits with their saving for one more MW. `lines` are those of the study's outline."""
     prices = study.shadow_prices.where(study.shadow_prices >= LEAST_CONGESTION_PER_MWH, 0.0)
     prices = prices.loc[:, prices.any()]
-    places = {name: _line_and_outage(name) for name in prices}
+    places = {name: _line_and_outage(name) for name in prices.columns}
     joined = _joined_lines(study, lines, {line for line, _ in places.values()})
     ratings_mw = {line["branch"]: line["limits_mw"][0] for line in lines}
     by_name: dict[str, pd.Series[float]] = {}
@@ -46,7 +46,7 @@ def dearest_limits(study: StoredStudy, lines: Sequence[Line], steps: Steps) -> l
             "name": name,
             "hours": float(study.intervals["hours"][by_name[name] > 0].sum()),
             "saving_per_mw": savings[name],
-            "binding_share": steps.values(by_name[name] > 0),
+            "binding_share": steps.values((by_name[name] > 0).astype(float)),
         }
         for name in sorted(savings, key=lambda name: -savings[name])[:_MOST_LISTED]
     ]
@@ -70,7 +70,7 @@ def _joined_lines(study: StoredStudy, lines: Sequence[Line], binding: set[str]) 
     flows_mw = study.table("flows")
 
     def loading(line: Line) -> pd.Series[float]:
-        return flows_mw[line["branch"]].abs() / float(line["limits_mw"][0])
+        return flows_mw[str(line["branch"])].abs() / float(line["limits_mw"][0])
 
     equal: nx.Graph[str] = nx.Graph()
     while waiting:

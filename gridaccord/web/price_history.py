@@ -83,14 +83,16 @@ class _History:
     def changes_s(self) -> list[int]:
         """Return the start, each time at which a price can change, and the end."""
         tariffs = [tariff for prices in self._lists if (tariff := prices.tariff(self._supply.tariff))]
-        components = [part for terms in (*tariffs, *self._communities) for part in terms.components]
+        components = [part for tariff in tariffs for part in tariff.components]
+        components += (part for community in self._communities for part in community.components)
         limited: list[Component | Rate | ListedSale | Supply] = [*components, *self._traders]
         limited += [rate for component in components for rate in component.rates]
         limited += [sale for prices in self._lists for sale in self._sales(prices)]
-        vats = [*(one.vat for one in (*self._lists, *components)), *(tariff.credit_vat for tariff in tariffs)]
+        vats = [prices.vat for prices in self._lists] + [component.vat for component in components]
+        vats += (tariff.credit_vat for tariff in tariffs)
         times_s = {at_s for one in limited for at_s in (one.from_s, one.until_s)}
         times_s |= {rate.from_s for rates in vats for rate in rates}
-        times_s |= {one.from_s for one in (*self._lists, *self._communities)}
+        times_s |= {prices.from_s for prices in self._lists} | {community.from_s for community in self._communities}
         first_s = self._supply.from_s
         return [first_s, *sorted(at_s for at_s in times_s if first_s < at_s < self.until_s), self.until_s]
 
