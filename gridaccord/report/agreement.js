@@ -175,33 +175,49 @@ function showScores() {
     grid(["owner", "resource", "area", "score"], lower.map((one) => [one.owner, ownName(one.resource) ?? "all", area(one.region), number(one.score)]), "tttn"));
 }
 
-// Money by kind of resource and area. The last rows show the settlement with other areas, and the congestion rent that is left.
+// What an area pays its own parties beside their bills, in micro-units. Each has a name, and an amount by area.
+// The payments and charges of uplift cancel within an area, except for what it gets from the others.
+const BESIDE_BILLS = [
+  ["refund of losses", (region) => sum(DATA.areas[region]?.loss_refund_eur ?? []) * MICRO],
+  ["day-ahead positions and reserve", (region) => DATA.beside_bills.day_ahead[region] ?? 0],
+  ["uplift less its charges", (region) => DATA.transfers[region].uplift],
+  ["room of responders", (region) => DATA.beside_bills.room[region] ?? 0],
+  ["contracts with other areas", (region) => DATA.transfers[region].shipments],
+];
+
+// Money by kind of resource and area. The last rows show what the area has left after the bills, and where that goes.
 function showBills() {
   const columns = [...(DATA.regions.length <= 4 ? DATA.regions : []), null];
   const total = (name, region, kind) => sum(DATA.bills.filter((one) => (region === null || one.region === region) && (!kind || one.kind === kind)).map((one) => one[name]));
-  const due = (region) => sum((region === null ? DATA.regions : [region]).map(dueTo));
-  const kinds = inOrder(new Set(DATA.bills.filter((one) => one.injected_mwh || one.withdrawn_mwh).map((one) => one.kind)));
+  const byColumn = (amount) => columns.map((region) => sum((region === null ? DATA.regions : [region]).map(amount)));
+  const kinds = inOrder(new Set(DATA.bills.filter((one) => one.injected_mwh || one.withdrawn_mwh || one.credit_micro).map((one) => one.kind)));
   const scale = moneyScale(kinds.flatMap((kind) => columns.map((region) => total("credit_micro", region, kind))));
   const rows = kinds.map((kind) => [kindName(kind), scaled(total("injected_mwh", null, kind) - total("withdrawn_mwh", null, kind)), ...columns.map((region) => scale.cell(total("credit_micro", region, kind)))]);
   const bills = columns.map((region) => {
     const value = total("credit_micro", region);
     return scale.cell(value, { "data-figure": `credit_micro/${region ?? ""}`, "data-value": value });
   });
-  rows.push([el("strong", {}, "all bills"), "", ...bills], ["due from other areas", "", ...columns.map((region) => scale.cell(due(region)))]);
+  const row = (name, amount) => [name, "", ...byColumn(amount).map((micro) => scale.cell(micro))];
+  const left = (region) => dueTo(region) - total("credit_micro", region);
+  const paidOn = BESIDE_BILLS.filter(([, amount]) => DATA.regions.some(amount));
+  const remainder = (region) => left(region) - sum(paidOn.map(([, amount]) => amount(region)));
+  rows.push([el("strong", {}, "all bills"), "", ...bills], row("due from other areas", dueTo));
+  if (paidOn.length) rows.push(row(el("strong", {}, "left after the bills"), left), ...paidOn.map(([name, amount]) => row(name, amount)));
   const [late, missing] = [total("corrections", null), total("substituted", null)];
   const hasLinks = DATA.regions.some((region) => DATA.transfers[region].links);
-  const has = (reason) => DATA.regions.some((region) => Math.abs(DATA.transfers[region][reason]) >= 1e4);
   const mixedWith = [
-    ["day-ahead positions", DATA.two_stages], ["uplift", has("uplift")], ["reserve", has("reserve")], ["the room of responders", DATA.pays_room], ["contracts between areas", has("shipments")],
-    ["adjustments in areas that were not coupled", DATA.intervals.some((one) => !one.coupled || one.excluded?.length)],
-    ["sums that are not itemized", has("other")]].filter(([, applies]) => applies).map(([name]) => name);
+    ["day-ahead amounts that feeders share", DATA.two_stages && DATA.bidding],
+    ["adjustments in areas that were not coupled", alone.some(Boolean)],
+    ["sums that are not itemized", DATA.regions.some((region) => Math.abs(DATA.transfers[region].other) >= 1e4)]].filter(([, applies]) => applies).map(([name]) => name);
   const isMixed = mixedWith.length > 0;
-  const rent = `remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and loss surplus" : ""}`;
-  const left = columns.map((region) => scale.cell(due(region) - total("credit_micro", region)));
+  const isAsScheduled = DATA.regions.every((region) => Math.abs(remainder(region) / MICRO - DATA.region_totals[region]?.congestion_rent) < 1);
   put("bills",
-    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [isMixed ? "remainder" : rent, "", ...left]),
+    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`,
+      row(isMixed ? "remainder" : `remainder: congestion rent${hasLinks ? " without links" : ""}`, remainder)),
+    DATA.who_paid ? note(`Consumers paid ${moneyText(DATA.who_paid.consumers)} as scheduled. That sum also has any refunds, uplift and day-ahead trade, whereas the bills here have only metered energy.`) : [],
     note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, an estimate replaces a missing reading.` : hasPassed("bills") && hasPassed("metered_energy") ? "All bills follow from signed meter readings." : "The bills are not verified against signed meter readings."),
-    isMixed ? note(`Besides congestion rent${DATA.losses.length ? " and the surplus of losses" : ""}, the remainder has money for ${new Intl.ListFormat("en").format(mixedWith)}. The table of costs and surpluses has the congestion rent.`) : [],
+    isMixed ? note(`Besides congestion rent, the remainder has money for ${new Intl.ListFormat("en").format(mixedWith)}. The table of costs and surpluses has the congestion rent.`) : [],
+    isMixed || hasLinks || isAsScheduled ? [] : note("This rent follows from metered energy. The table of costs and surpluses has it as scheduled."),
     hasLinks ? note("The rent of a link is paid to its owner. The table of costs and surpluses counts half of it in the area at each end.") : []);
 }
 
@@ -214,8 +230,10 @@ function lengthText(lengthH) {
 }
 
 function showVerdict() {
-  const first = starts[0], last = labels[labels.length - 1];
-  const when = first ? `${labels.length > 1 ? `${labels[0]} to ` : ""}${last} ${starts[starts.length - 1].slice(0, 4)} (${offsets.join(", ")}), ${plural(labels.length, "interval")} of ${lengthText(each)}, ${plural(DATA.regions.length, "area")}` : "";
+  const last = labels.length - 1;
+  const year = (iso) => iso.slice(0, 4);
+  const span = () => (last ? `${labels[0]} to ${clock(endOf(last))} ${year(endOf(last))}` : `${labels[0]} ${year(starts[0])}`);
+  const when = labels.length ? `${span()} (${offsets.join(", ")}), ${plural(labels.length, "interval")} of ${lengthText(each)}, ${plural(DATA.regions.length, "area")}` : "";
   put("period", when);
   const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
   const verdict = document.getElementById("verdict");
@@ -238,10 +256,10 @@ function showAgreement() {
   put("agreement-tiles",
     tile("Coupled", ["coupled", coupled], number(coupled), `of ${plural(labels.length, "interval")}`, "all areas in one market"),
     tile("Rounds", ["rounds_mean", mean], number(mean, 2), "on average", `at most ${number(Math.max(0, ...rounds))} until all areas agreed`),
-    money("Cost of accepted bids", "cost_eur", energy(objective), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     money("Settled between areas", "moved_eur", moved / MICRO, "paid between their chains"),
     tile("Bills", ["bills", bills], number(bills), "", hasPassed("bills") && hasPassed("bills_paid") ? "verified to the micro-unit" : "not verified"),
     tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", optimum ? `relative, in the worst coupled interval, for the same offers${DATA.feeders ? " and constraints; the AC optimum may differ" : ""}` : "not checked"));
+  put("objective", "The market minimizes the cost of accepted bids, which was ", inline("cost_eur", energy(objective), moneyText(energy(objective))), lacking ? ` without ${plural(lacking, "uncoupled interval")}.` : ".");
   if (labels.length) showPace();
   const rows = DATA.blocks.map((chain) => [chain.chain, number(chain.blocks), number(chain.transactions), number(chain.payload_bytes / 1000), number(chain.median_step_s, 2), number(chain.longest_step_s, 1),
     Object.entries(chain.signed).map(([name, count]) => `${name} ${percent(count / chain.certificates)}`).join(", ")]);
@@ -259,23 +277,6 @@ function showPace() {
   fit("stages", (width) => stackedBars({ title: "seconds from gate closure to bills", unit: "seconds", width, height: 180, layers: parts, format: (value) => `${number(value, 2)} s` }));
   put("rounds-key", legend(layers.map((one) => [one.name, one.color])));
   put("stages-key", legend(parts.map((one) => [one.name, one.color])));
-}
-
-function showFaults() {
-  const without = DATA.intervals.filter((one) => one.coupled && one.excluded.length);
-  const uncoupled = DATA.intervals.filter((one) => !one.coupled);
-  const notes = [];
-  if (without.length) notes.push(`In ${plural(without.length, "interval")} an area was excluded and cleared its own market (shaded above).`);
-  if (uncoupled.length) notes.push(`In ${plural(uncoupled.length, "interval")} every area cleared its own market.`);
-  const rows = DATA.faults.map((one) => [
-    `${number(one.elapsed_s, 1)} s`, one.interval ? clock(one.interval) : "",
-    el("span", { class: one.kind === "recovered" ? "good-text" : "bad-text" }, one.kind), (one.fault || "").replaceAll("_", " "), one.target,
-    known(one.absent_s) ? `signed again after ${number(one.absent_s, 1)} s` : "",
-  ]);
-  const refused = DATA.refused.map((one) => [number(one.count), one.kind.replaceAll("_", " "), one.reason]);
-  put("faults", note(notes.join(" ") || "All areas were coupled in every interval."),
-    rows.length ? grid(["after", "interval", "event", "fault", "target", "validator"], rows, "nttttt") : note("The scenario has no faults."),
-    refused.length ? [el("h3", {}, "Refused"), grid(["times", "event", "reason"], refused, "ntt")] : []);
 }
 
 // The mark of a check and its meaning. It gets a tick only if its sentence is true of the whole run.

@@ -5,6 +5,7 @@ const kilo = (mega, digits = 1) => number(known(mega) ? mega * 1000 : null, digi
 const exactMoney = (micro, name) => el("span", { "data-figure": name, "data-value": micro }, number(micro / MICRO, micro && Math.abs(micro) < 1e4 ? 4 : 2));
 const feederHours = (value) => number(value, value % 1 ? 2 : 0);
 const householdsOf = (feeder) => feeder.households ?? [];
+const hasText = (name, text) => name.toLowerCase().includes(text.toLowerCase());
 let openedFeeder = null;
 
 function feederButton(feeder) {
@@ -35,7 +36,7 @@ const HOUSEHOLD_NOTE = "A negative amount means that the household pays. The sum
 
 function householdTable(feeder) {
   const search = document.getElementById("bidding-search").value.trim();
-  const found = householdsOf(feeder).filter(([owner]) => owner.includes(search));
+  const found = householdsOf(feeder).filter(([owner]) => hasText(owner, search));
   const rows = (found.length ? found : householdsOf(feeder)).map(([owner, fedMwh, takenMwh, credit, received, paid]) => [
     owner, kilo(fedMwh, 2), kilo(takenMwh, 2), exactMoney(credit, `household/${owner}`), exactMoney(received, `household_sales/${owner}`),
     exactMoney(-paid, `household_purchases/${owner}`), el("strong", {}, exactMoney(credit + received - paid, `household_total/${owner}`))]);
@@ -67,10 +68,10 @@ function openFeeder(feeder) {
 // The first feeder that the search finds is opened.
 function findFeeders(text) {
   const namesOf = (feeder) => [feeder.name, area(feeder.area ?? feeder.parent), ...householdsOf(feeder).map(([owner]) => owner)];
-  const found = BIDDING.feeders.filter((feeder) => namesOf(feeder).some((name) => name.includes(text)));
+  const found = BIDDING.feeders.filter((feeder) => namesOf(feeder).some((name) => hasText(name, text)));
   put("bidding-list", found.length ? feederTable(found) : note("No feeder, area or household has this name."));
   put("bidding-count", `${found.length < BIDDING.feeders.length ? `${number(found.length)} of ` : ""}${plural(BIDDING.feeders.length, "feeder")}, the most congested first`);
-  if (found.length) openFeeder(found.find((feeder) => feeder.name === text) ?? found[0]);
+  if (found.length) openFeeder(found.find((feeder) => feeder.name.toLowerCase() === text.toLowerCase()) ?? found[0]);
 }
 
 function showBidding() {

@@ -20,19 +20,35 @@ function fit(id, draw) {
     const now = Math.max(280, Math.round(box.clientWidth) || 1000);
     if (now === width) return;
     width = now;
-    box.replaceChildren(...[draw(width)].flat());
+    box.redraw();
   };
-  box.redraw = (wide = width) => box.replaceChildren(...[draw(wide)].flat());
+  box.redraw = (wide = width) => keepingTablesOpen(box, () => box.replaceChildren(...[draw(wide)].flat()));
   again();
   if (box.watcher) box.watcher.disconnect();
   box.watcher = new ResizeObserver(again);
   box.watcher.observe(box);
 }
 
+// The reader's open tables stay open, at the same rows, while `replace` gives the box new content.
+function keepingTablesOpen(box, replace) {
+  const tables = () => [...box.querySelectorAll("details.values")];
+  const scrolled = tables().map((details) => (details.open ? details.lastElementChild.scrollTop : null));
+  replace();
+  tables().forEach((details, at) => {
+    if (!known(scrolled[at])) return;
+    details.open = true;
+    details.dispatchEvent(new Event("toggle"));
+    details.lastElementChild.scrollTop = scrolled[at];
+  });
+}
+
 addEventListener("beforeprint", () => drawn.forEach((box) => box.redraw(box.closest(".charts") ? PAPER / 2 - 18 : PAPER)));
 addEventListener("afterprint", () => drawn.forEach((box) => box.redraw()));
 
 const EDGE = { left: 52, right: 12, top: 24, bottom: 38 };
+
+// A bar above each time axis marks these spans of intervals: {first, last, name, color}.
+const MARKS = [];
 
 // An axis spans at least this much of its unit, so that it does not magnify rounding errors.
 const LEAST_SPAN = 0.001;
@@ -63,6 +79,9 @@ function frame(options, low, high) {
   (options.shade || []).forEach((shaded, at) => {
     if (shaded) root.append(svg("rect", { x: x(at), y: size.top, width: inner / count, height: bottom - size.top, fill: "var(--shade)" }));
   });
+  for (const { first, last, color } of options.across === "time" ? MARKS : []) {
+    axis.append(svg("rect", { class: "marked", x: x(first), y: size.top - 6, width: x(last + 1) - x(first), height: 4, fill: color }));
+  }
   root.append(axis);
   return { root, size, x, y, count, bottom };
 }
@@ -121,11 +140,14 @@ function follow(chart, options, rows, heading) {
     const box = field.getBoundingClientRect();
     return Math.min(count - 1, Math.max(0, Math.floor(((event.clientX - box.left) / box.width) * count)));
   };
-  field.addEventListener("pointermove", (event) => {
+  const point = (event) => {
+    const marks = options.across === "time" ? MARKS.filter(({ first, last }) => first <= at(event) && at(event) <= last) : [];
     node(cursor, { x: x(at(event)), visibility: "visible" });
-    showTip(event, heading(at(event)), rows(at(event), event, field));
-  });
-  field.addEventListener("pointerleave", () => { cursor.setAttribute("visibility", "hidden"); hideTip(); });
+    showTip(event, heading(at(event)), [...rows(at(event), event, field), ...marks.map(({ name, color }) => [name, "", color])]);
+  };
+  field.addEventListener("pointermove", point);
+  field.addEventListener("pointerdown", point);
+  field.addEventListener("pointerleave", (event) => { cursor.setAttribute("visibility", "hidden"); hideTip(event); });
   if (options.across === "time") {
     field.addEventListener("click", (event) => choose(at(event)));
     field.style.cursor = "pointer";
@@ -144,7 +166,12 @@ function showTip(event, title, rows) {
   tip.style.left = `${Math.max(8, Math.min(event.clientX + 14, innerWidth - box.width - 8))}px`;
   tip.style.top = `${Math.max(8, Math.min(event.clientY + 14, innerHeight - box.height - 8))}px`;
 }
-function hideTip() { document.getElementById("tip").hidden = true; }
+// A finger leaves when it is lifted, so its tip stays until the next touch.
+function hideTip(event) {
+  const tip = document.getElementById("tip");
+  if (tip && !(event?.type === "pointerleave" && event.pointerType === "touch")) tip.hidden = true;
+}
+for (const type of ["pointerdown", "pointercancel"]) addEventListener(type, hideTip, { capture: true });
 
 // A value is constant during its interval, so lines are drawn as stairs. Series: {name, color, dash, values, low, high}.
 // The axis includes zero. With `margin`, it instead reaches that far beyond the values.
@@ -205,7 +232,8 @@ function stackedBars(options) {
 }
 
 // The colours of heat maps. They go from light to dark, so that a black-and-white printout is readable as well.
-const RAMP = [[255, 247, 214], [253, 208, 122], [244, 143, 72], [207, 73, 81], [133, 32, 94], [56, 14, 76]];
+// The last has a contrast of 3 to 1 with both the light and the dark page.
+const RAMP = [[255, 247, 214], [253, 216, 134], [249, 172, 86], [241, 124, 72], [226, 80, 96], [200, 40, 130]];
 function heat(share) {
   const at = Math.min(1, Math.max(0, share)) * (RAMP.length - 1), low = Math.min(RAMP.length - 2, Math.floor(at));
   return RAMP[low].map((part, axis) => Math.round(part + (RAMP[low + 1][axis] - part) * (at - low)));

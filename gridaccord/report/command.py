@@ -248,7 +248,8 @@ def write_report(
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     is_apart = is_apart or bool(unseen)
     network = None if is_apart else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
-    found = figures(tables) | {"network": network, "ac": read_ac_summary(run), "day_ahead": day_ahead_figures(tables)}
+    found = figures(tables, has_all_regions=not is_apart)
+    found |= {"network": network, "ac": read_ac_summary(run), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["bidding"] = bidding_figures(tables)

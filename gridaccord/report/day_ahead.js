@@ -23,8 +23,7 @@ function showTwoStages() {
   }).sort((one, other) => other.missed - one.missed);
   put("real-time-tiles",
     money("Planned cost", "planned_eur", energy(planned), "of the positions: production, starts and demand response"),
-    money("Actual cost", "actual_eur", energy(actual), "of the schedules; energy not served does not count"),
-    money("Cost of forecast errors", "forecast_error_eur", energy(extra), "actual less planned; more wind than expected can make it negative"),
+    money("Cost of forecast errors", "forecast_error_eur", energy(extra), ["the schedules' cost of ", inline("actual_eur", energy(actual), moneyText(energy(actual))), " less the planned cost; energy not served does not count, and more wind than expected can make it negative"]),
     forecasts.filter((one) => one.missed).slice(0, 2).map((one) => tile(`Error of ${name(one.kind)}`, [`error_mwh/${one.kind}`, one.missed],
       number((100 * one.missed) / (energy(one.forecast_mw) || 1), 1), "%", `of the forecast: ${scaled(one.missed)} ${ENERGY_UNIT} too much or too little`)));
   const powerOrDash = (mw) => (known(mw) ? powerText(mw, 1) : "–");

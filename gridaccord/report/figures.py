@@ -19,11 +19,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from coordinator.node.setup.members import validator_of
-from gridaccord.report.areas import by_area, undrawn_buses
+from gridaccord.report.areas import area_of_feeders, by_area, undrawn_buses
 from gridaccord.report.claims import last_resorts, outage_penalties, reservations
+from gridaccord.report.faults import fault_spans
+from gridaccord.report.limits import binding_limits, with_outages
 from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
 from gridaccord.report.links import both_ways, real_prices
-from gridaccord.report.settlements import settlement_figures
+from gridaccord.report.settlements import beside_bills, settlement_figures
 from gridaccord.report.totals import page_totals
 from gridaccord.runs.results.overview import overview_of
 from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, each_row
@@ -41,7 +43,7 @@ _HOUSEHOLD = re.compile(r"^(.+)-\d{3,4}$")
 _NUMBER = re.compile(r"\d[\d.,]*")
 
 
-def figures(tables: Tables) -> Json:
+def figures(tables: Tables, *, has_all_regions: bool = True) -> Json:
     """Return all data that the page shows."""
     stored = tables
     tables = by_area(stored)
@@ -52,7 +54,8 @@ def figures(tables: Tables) -> Json:
     prices, balances = (one.filter(pc.field("carrier") == ELECTRICITY) for one in (all_prices, tables["balances"]))
     other_buses = tables["prices"].filter(pc.field("carrier") != ELECTRICITY)["bus"].unique()
     is_electric = ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
-    ties = lines_by_interval(tables["tie_lines"].filter(is_electric), place)
+    flows = with_outages(tables["flows"], tables["outages"])
+    ties = lines_by_interval(with_outages(tables["tie_lines"].filter(is_electric), tables["outages"]), place)
     if "links" in tables:
         links = tables["links"].filter(is_electric & (pc.field("from_region") != pc.field("to_region")))
         ties += both_ways(lines_by_interval(links.rename_columns({"link": "branch"}), place))
@@ -60,7 +63,7 @@ def figures(tables: Tables) -> Json:
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
         "areas": _areas(tables["regions"], prices, regions, place),
-        **page_totals(overview_of(tables.get)),
+        **page_totals(overview_of(tables.get), has_all_regions=has_all_regions),
         "buses": _buses(prices.filter(~pc.field("bus").isin(undrawn_buses(stored))), regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
         "ties": ties,
@@ -68,15 +71,17 @@ def figures(tables: Tables) -> Json:
         "carriers": _carriers(tables["carriers"], place),
         "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
         "coupling": _coupling(tables["coupling"], intervals, place),
-        "lines": _lines(tables["flows"], tables["tie_lines"], place),
+        "lines": _lines(flows, tables["tie_lines"], place),
         "outages": outage_figures(tables),
         "outage_penalties": outage_penalties(tables),
         "last_resorts": last_resorts(tables),
         "reservations": reservations(tables),
         "losses": loss_figures(tables),
-        "congested": _congested(tables["flows"], place),
+        "congested": _congested(flows, place),
+        "binding_limits": binding_limits(tables, place),
         "limits": limit_counts(tables),
         **settlement_figures(tables["settlements"], regions),
+        "beside_bills": beside_bills(tables["settlements"], area_of_feeders(stored)),
         "bills": _bills(tables["bills"]),
         "contracts": _contracts(tables["contracts"]),
         "responses": _responses(tables["responses"]),
@@ -87,6 +92,7 @@ def figures(tables: Tables) -> Json:
         "scores": [_plain(row) for row in tables["scores"].to_pylist()],
         "blocks": _blocks(tables["blocks"]),
         "faults": _faults(tables["faults"], tables["blocks"]),
+        "fault_spans": fault_spans(tables["faults"], [*place]),
         "refused": _refused(tables["faults"]),
         "chains": [_plain(row) for row in tables["chains"].to_pylist()],
         "checks": [_plain(row) for row in tables["checks"].to_pylist()],
@@ -237,7 +243,7 @@ def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
     """
     loading = pc.divide(pc.abs(flows["flow_mw"]), pc.if_else(pc.equal(flows["limit_mw"], 0), None, flows["limit_mw"]))
     table = flows.append_column("loading", loading)
-    sums = [("binding", "sum"), ("loading", "max"), ("shadow_price_eur_per_mwh", "sum")]
+    sums = [("binding", "sum"), ("loading", "max")]
     by_line = table.group_by("branch").aggregate(sums)
     order = [("binding_sum", "descending"), ("loading_max", "descending"), ("branch", "ascending")]
     first = by_line.filter(pc.is_valid(by_line["loading_max"])).sort_by(order).slice(0, _LINES_SHOWN).to_pylist()
@@ -249,8 +255,6 @@ def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
         {name: rows[line["branch"]][0][name] for name in ("branch", "from_bus", "to_bus")}
         | {
             "regions": ends.get(line["branch"]) or [rows[line["branch"]][0]["region"]],
-            "binding": line["binding_sum"],
-            "shadow_price_sum": line["shadow_price_eur_per_mwh_sum"],
             "loading": _by_interval(rows[line["branch"]], place, "loading"),
         }
         for line in first

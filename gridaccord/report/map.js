@@ -7,7 +7,7 @@ const highest = (values) => values.filter(known).reduce((one, other) => Math.max
 const busRadius = (width) => Math.min(8, Math.max(2, width / 18 / Math.sqrt(NETWORK.buses.length)));
 
 function withTip(element, title, rows) {
-  element.addEventListener("pointermove", (event) => showTip(event, title, rows()));
+  for (const type of ["pointermove", "pointerdown"]) element.addEventListener(type, (event) => showTip(event, title, rows()));
   element.addEventListener("pointerleave", hideTip);
   return element;
 }

@@ -3,10 +3,19 @@
 const STUDY = DATA.study;
 const TOTALS = DATA.totals;
 const alone = DATA.intervals.map((one) => !STUDY && (!one.coupled || one.excluded.length > 0));
-const shaded = alone.some(Boolean) ? [["an area cleared its own market", "var(--shade)"]] : [];
+const FAULT_COLOR = "var(--bad)";
+const faultName = ({ fault, target }) => `${(fault || "fault").replaceAll("_", " ")}: ${target}`;
+const faultsAt = (at) => (DATA.fault_spans ?? []).filter(({ first, last }) => first <= at && at <= last);
+const isOutOfService = (line) => faultsAt(chosen).some(({ fault, target }) => fault === "line_outage" && target === line.branch);
+const shaded = [
+  ...(alone.some(Boolean) ? [["an area cleared its own market", "var(--shade)"]] : []),
+  ...(DATA.fault_spans?.length ? [["a fault", FAULT_COLOR, null]] : []),
+];
+const BINDS_AFTER_OUTAGES = Boolean(STUDY ? DATA.security : DATA.outages.length);
 // The hours of an interval. In a study, those of each value of a duration curve.
 const each = STUDY ? TOTALS.hours / DATA.durations.all_demand.length : DATA.intervals.length ? hours(DATA.intervals[0]) : 1;
 const energy = (values) => sum(values.map((value, at) => (value || 0) * hours(DATA.intervals[at])));
+const falling = (values) => values.filter(known).sort((one, other) => other - one);
 const none = () => note("No interval has ended yet.");
 let chosen = 0, timer = 0;
 
@@ -30,11 +39,33 @@ function showHead() {
 
 function congestionCauses() {
   if (STUDY) return "with a binding grid limit";
-  const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} ${DATA.lines.binding === 1 ? "reaches" : "reach"} a limit`;
-  const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill${DATA.outage_penalties ? " or overload" : ""} a line`] : [];
+  const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} ${DATA.lines.binding === 1 ? "reaches" : "reach"} a limit${BINDS_AFTER_OUTAGES ? ", now or after an outage" : ""}`;
   const limits = Object.entries(DATA.limits).map(([kind, count]) => plural(count, `${kind} limit binds`, `${kind} limits bind`));
-  return [lines, ...outages, ...limits].join("; ");
+  return [lines, ...limits].join("; ");
 }
+
+// The cost of production is a part of the total cost. Results of release 0.5 have only that part.
+function costTile() {
+  const { total_cost_eur: total, production_cost_eur: production, co2_t } = TOTALS;
+  const emitted = co2_t ? ["; it emits ", inline("co2_t", co2_t, number(co2_t)), " t CO₂"] : [];
+  if (!known(total)) return money("Production cost", "production_eur", production, ["fuel and other costs of production", ...emitted]);
+  const parts = moneyText(total) === moneyText(production)
+    ? [inline("production_eur", production, "all"), " for production"]
+    : [inline("production_eur", production, moneyText(production)), " for production, and the rest for demand response, load shedding and stored energy"];
+  return money("Total cost", "total_cost_eur", total, [...parts, ...emitted]);
+}
+
+function whoPaidTile() {
+  if (!DATA.who_paid) return [];
+  const part = (name) => inline(`paid/${name}`, DATA.who_paid[name], moneyText(DATA.who_paid[name]));
+  return money("Consumers paid", "paid/consumers", DATA.who_paid.consumers, ["as scheduled; producers and stores got ", part("producers"), ", and grid operators ", part("operators")]);
+}
+
+// Each bus with the first interval in which its price is highest, the dearest bus first.
+const PEAKS = DATA.buses.filter((bus) => bus.lmp.some(known)).map((bus) => {
+  const price = falling(bus.lmp)[0];
+  return { ...bus, price, at: bus.lmp.indexOf(price) };
+}).sort((one, other) => other.price - one.price);
 
 function showTiles() {
   const areas = Object.values(DATA.areas);
@@ -43,13 +74,14 @@ function showTiles() {
   const [low, high] = [Math.min(...prices("lmp_min_eur_per_mwh")), Math.max(...prices("lmp_max_eur_per_mwh"))];
   const demand = DATA.durations?.all_demand ?? labels.map((_, at) => sum(areas.map((one) => one.demand_mw[at])));
   const inHours = (value) => number(value, value % 1 ? (value < 0.1 ? 3 : 1) : 0);
-  const emitted = TOTALS.co2_t ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": TOTALS.co2_t }, number(TOTALS.co2_t)), " t CO₂"] : [];
+  // The dearest bus of all may be in a feeder that the page does not draw, or be hidden in the mean of a day.
+  const dearest = Math.abs(PEAKS[0]?.price - high) < 0.01 ? `; highest at bus ${PEAKS[0].bus}, ${labels[PEAKS[0].at]}` : "";
   put("tiles",
-    markedIfDoubtful(money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with demand response, load shedding and stored energy"), "costs"),
-    markedIfDoubtful(money("Production cost", "production_eur", TOTALS.production_cost_eur, ["fuel and other costs of production", ...emitted]), "costs", ...(TOTALS.co2_t ? ["emissions"] : [])),
-    markedIfDoubtful(tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"), "prices"),
-    markedIfDoubtful(tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, `lowest and highest ${STUDY && !DATA.has_map ? "price of an area" : "LMP of all buses"}`), "prices"),
+    markedIfDoubtful(costTile(), "costs", ...(TOTALS.co2_t ? ["emissions"] : [])),
+    markedIfDoubtful(whoPaidTile(), "costs", "prices"),
     markedIfDoubtful(power(`Demand served${electric}`, "demand_mwh", `peak ${powerText(Math.max(0, ...demand))}`), "dispatch"),
+    markedIfDoubtful(tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"), "prices"),
+    markedIfDoubtful(tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, STUDY && !DATA.has_map ? "prices of the areas" : `LMPs of all buses${dearest}`), "prices"),
     markedIfDoubtful(power("Curtailed", "curtailed_mwh", "wind, sun and other free energy that was not taken"), "dispatch"),
     markedIfDoubtful(power("Energy not served", "shed_mwh", STUDY?.adequacy ? "without random outages" : "demand that could not be supplied", true), "dispatch"),
     markedIfDoubtful(tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, DATA.lacks_flows ? NO_FLOWS : congestionCauses()), "flows", "dispatch", "security"));
@@ -91,7 +123,7 @@ function pairs() {
 const netFlow = (pair, at) => sum(pair.ties.map((tie) => (tie.from_region === pair.ends[0] ? 1 : -1) * (tie.flow_mw[at] || 0)));
 const share = (tie, at) => (known(tie.flow_mw[at]) && tie.limit_mw[at] ? Math.abs(tie.flow_mw[at]) / tie.limit_mw[at] : null);
 const strongest = Math.max(1e-9, ...PAIRS.flatMap((pair) => labels.map((_, at) => Math.abs(netFlow(pair, at)))));
-const LEVELS = [[`below 60 % of every ${STUDY ? "constant " : ""}limit`, "var(--calm)"], ["a line or link at 60 % or more", "var(--busy)"], ["at 90 % or more", "var(--full)"], [STUDY && DATA.security ? "at its limit, now or after an outage" : "at its limit", "var(--binding)"]];
+const LEVELS = [[`below 60 % of every ${STUDY ? "constant " : ""}limit`, "var(--calm)"], ["a line or link at 60 % or more", "var(--busy)"], ["at 90 % or more", "var(--full)"], [BINDS_AFTER_OUTAGES ? "at its limit, now or after an outage" : "at its limit", "var(--binding)"]];
 
 function level(pair, at) {
   if (pair.ties.some((tie) => tie.binding[at])) return 3;
@@ -241,6 +273,7 @@ function showInterval() {
   const without = interval.excluded?.length ? `${plural(interval.excluded.length, "area was excluded and cleared its own market", "areas were excluded and cleared their own markets")} (${interval.excluded.map(area).join(", ")}).` : "";
   put("interval",
     grid(["area", PER_MWH, `demand ${POWER.unit}`, `supply ${POWER.unit}`, `export ${POWER.unit}`], rows, "snnnn"),
+    faultsAt(chosen).map((span) => el("p", { class: "note bad-text" }, `Fault: ${faultName(span)}`)),
     STUDY || interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),
     lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", POWER.unit, PER_MWH], lines, "tnn")] : []);
 }
@@ -258,6 +291,16 @@ function choose(at) {
   showInterval();
 }
 const whenText = (at) => (HAS_LONG_STEPS ? `mean of the ${DATA.step} from ${labels[at]}` : labels[at] || "");
+
+// A button that chooses an interval, and leads to its map.
+function intervalButton(at, text) {
+  const button = el("button", { type: "button", class: "time" }, text);
+  button.addEventListener("click", () => {
+    choose(at);
+    document.querySelector("#buses, #areas")?.scrollIntoView();
+  });
+  return button;
+}
 
 function play() {
   const button = document.getElementById("play"), running = timer !== 0;
@@ -282,7 +325,6 @@ function showGrid() {
 
 // Prices.
 
-const falling = (values) => values.filter(known).sort((one, other) => other - one);
 const euros = (value) => number(value, 2);
 
 function showPrices() {
@@ -297,6 +339,15 @@ function showPrices() {
   const sorted = series.map((one, at) => ({ ...one, low: null, high: null, values: falling(DATA.durations?.prices[DATA.regions[at]] ?? one.values) })).filter((one) => one.values.length);
   if (sorted.length) fit("price-duration", (width) => stepLines({ title: "price duration curve of each area", unit: PER_MWH, across: each, series: sorted, width, height: 230, format: euros }));
   showHeat();
+  showPeaks();
+}
+
+const BUSES_NAMED = 20;
+const PEAKS_LISTED = 5;
+
+function showPeaks() {
+  const rows = PEAKS.slice(0, PEAKS_LISTED).map((bus) => [bus.bus, area(bus.region), intervalButton(bus.at, whenText(bus.at)), euros(bus.price)]);
+  if (rows.length) put("peaks", el("h3", {}, "Dearest buses"), grid(["bus", "area", "dearest time", PER_MWH], rows, "sssn"));
 }
 
 // The scale of colours leaves out the lowest and highest 2 % of prices. Otherwise an hour of scarcity would hide all other differences.
@@ -306,9 +357,10 @@ function showHeat() {
   const count = (region) => DATA.buses.filter((bus) => bus.region === region).length;
   const draw = (title, rows, groups) => () => fit("heat", (width) => heatMap({ title, rows, groups, low, high, width, format: (value) => `${euros(value)} ${PER_MWH}` }));
   const buses = DATA.buses.map((bus) => ({ name: `bus ${bus.bus}`, values: bus.lmp }));
+  const groups = buses.length <= BUSES_NAMED ? DATA.buses.map(({ bus }) => [bus, 1]) : DATA.regions.map((region) => [area(region), count(region)]);
   const areas = DATA.regions.map((region) => ({ name: area(region), values: DATA.areas[region].lmp_weighted_eur_per_mwh }));
   choices("heat-choice", [
-    ["Buses", draw("price of each bus over time", buses, DATA.regions.map((region) => [area(region), count(region)]))],
+    ["Buses", draw("price of each bus over time", buses, groups)],
     ["Areas", draw("price of each area over time", areas, DATA.regions.map((region) => [area(region), 1]))],
   ].slice(DATA.buses.length ? 0 : 1));
   put("heat-key", ramp(`${all[0] < low ? "≤ " : ""}${euros(low)}`, `${all[all.length - 1] > high ? "≥ " : ""}${euros(high)}`, PER_MWH));
@@ -344,44 +396,4 @@ function showMix() {
   if (!labels.length) return put("mix", none());
   showLost();
   choices("mix-choice", [["All areas", () => showSupply(DATA.regions)], ...(DATA.regions.length > 1 ? DATA.regions : []).map((region) => [area(region), () => showSupply([region])])]);
-}
-
-// Lines.
-
-// What each outage costs, and what the lines lose.
-function showOutagesAndLosses() {
-  const { outages, losses } = DATA, scale = moneyScale(outages.map((one) => one.cost_micro));
-  if (outages.length) put("outages",
-    el("h3", {}, "Outages that limit the market"),
-    note("The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up." + (DATA.outage_penalties ? " They include the penalties for overloads." : "")),
-    grid(["failing line", `lines that are then full${DATA.outage_penalties ? " or overloaded" : ""}`, "intervals", `cost, ${scale.unit}`], outages.map((one) => [
-      one.outage, one.branches.join(", "), number(one.intervals),
-      el("span", {}, [one.is_complete ? "" : "at least ", scale.cell(one.cost_micro, { "data-figure": `outage/${one.outage}`, "data-value": one.cost_micro })]),
-    ]), "stnn"));
-  const refunds = moneyScale(losses.map((one) => one.refund_micro));
-  if (losses.length) put("losses",
-    el("h3", {}, "Losses"),
-    note("The market has bought these losses of the lines. Prices for marginal losses collect more than the losses cost, and consumers get the difference back."),
-    grid(["area", `losses, ${ENERGY_UNIT}`, `refund, ${refunds.unit}`], losses.map((one) => [area(one.region), scaled(one.loss_mwh, 1), refunds.cell(one.refund_micro)]), "tnn"));
-}
-
-function whyNoLoadings() {
-  if (DATA.lacks_flows) return NO_FLOWS;
-  if (!DATA.feeders) return "The market has no limit on the flow of any line.";
-  const where = DATA.ac ? "The AC check above has" : "`gridaccord report --ac` adds";
-  return withCode(`In feeders, the market limits currents instead of active power. ${where} their loadings.`);
-}
-
-function showLines() {
-  showOutagesAndLosses();
-  const most = DATA.lines.most;
-  if (!most.length) return put("lines", labels.length ? note(whyNoLoadings()) : none());
-  const strip = (line) => el("img", { class: "strip", alt: "", src: pixels([line.loading], 0, 1) });
-  const row = (line) => [`${line.branch} (${line.from_bus}–${line.to_bus})`, [...new Set(line.regions)].map(area).join(" – "), line.binding ? number(line.binding * each, each % 1 ? 2 : 0) : "–",
-    percent(Math.max(...line.loading.filter(known))), line.binding ? number(line.shadow_price_sum / line.binding, 2) : "–", strip(line)];
-  const table = (count) => grid(["line", "area", "hours at limit", "highest loading", `${PER_MWH} at limit`, `loading, ${labels[0]} to ${labels[labels.length - 1]}`], most.slice(0, count).map(row), "ssnnnt");
-  const button = el("button", { type: "button" }, `Show ${most.length}`);
-  button.addEventListener("click", () => put("lines", table(most.length)));
-  put("lines", table(10), most.length > 10 ? button : []);
-  put("lines-key", ramp("0", "100", "% of the limit"));
 }

@@ -6,7 +6,7 @@ const LINK_DASHES = "7 3 2 3";
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
 
 const MARKET_VIEW = {
-  name: "Market", unit: `${PER_MWH} at a bus`, digits: 2, worst: STUDY && DATA.security ? "at or above its limit, now or after an outage" : "at or above its limit",
+  name: "Market", unit: `${PER_MWH} at a bus`, digits: 2, worst: BINDS_AFTER_OUTAGES ? "at or above its limit, now or after an outage" : "at or above its limit",
   values: (bus) => BUS_PRICES.get(bus.bus).lmp, marked: () => false,
   power: (line) => line.flow_mw[chosen], loading: (line) => share(line, chosen), full: (line) => line.binding?.[chosen] || share(line, chosen) >= 0.9999,
 };
@@ -21,10 +21,10 @@ function drawBranches(view, at, radius) {
   return NETWORK.branches.map((line) => {
     const loading = view.loading(line), level = view.full(line) ? 3 : loading >= 0.9 ? 2 : loading >= 0.6 ? 1 : 0;
     return withTip(svg("path", {
-      d: curve(line), fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
+      d: curve(line), fill: "none", stroke: isOutOfService(line) ? FAULT_COLOR : LEVELS[level][1], "data-branch": line.branch,
       "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": line.is_link ? LINK_DASHES : view.power(line) ? null : "4 4",
     }), `${line.is_link ? "link" : "line"} ${branchName(line)}`, () => [
-      ["market", `${powerText(line.flow_mw[chosen], 1)} · ${percent(share(line, chosen))}`],
+      ["market", isOutOfService(line) ? "out of service" : `${powerText(line.flow_mw[chosen], 1)} · ${percent(share(line, chosen))}`],
       ...(line.ac ? [["AC", `${scaled(AC_VIEW.power(line), 1)} ${POWER.unit.replace("W", "VA")} · ${percent(AC_VIEW.loading(line))}`]] : [])]);
   });
 }
@@ -46,6 +46,7 @@ function drawNetwork(view, width) {
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "the buses and lines of the grid; the table below has the values" }, [drawBranches(view, at, radius), buses]),
     now.some(known) ? ramp(number(low, view.digits), number(high, view.digits), view.unit) : el("p", { class: "bad-text" }, "There is no solution for this interval."),
     legend([...[`below 60 %, or no ${STUDY ? "constant " : ""}limit`, "60 % or more", "90 % or more", view.worst].map((name, level) => [name, LEVELS[level][1], null]), ["no flow", LEVELS[0][1], "4 4"],
+      ...(NETWORK.branches.some(isOutOfService) ? [["out of service", FAULT_COLOR, "4 4"]] : []),
       ...(NETWORK.branches.some((line) => line.is_link) ? [["controllable link", LEVELS[0][1], LINK_DASHES]] : [])]),
     values(["bus", view.unit.split(" ")[0]], () => NETWORK.buses.map((bus, index) => [bus.bus, number(now[index], view.digits)])),
   ];

@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 from gridaccord.report.areas import undrawn_buses
 from gridaccord.report.figures import Json, Place, Tables, lines_by_interval
 from gridaccord.report.layout import Coordinates, positions
+from gridaccord.report.limits import with_outages
 from gridaccord.report.links import both_ways, real_prices
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_case
@@ -42,8 +43,9 @@ def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
         return None
     place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}
     flows = tables["flows"].filter(pc.field("from_bus").isin(electric) & ~pc.field("to_bus").isin(undrawn))
+    flows = with_outages(flows, tables["outages"])
     branches = flows.group_by(["branch", "from_bus", "to_bus"], use_threads=False).aggregate([]).to_pylist()
-    dc = by_interval(flows, "branch", place, "flow_mw", "limit_mw")
+    dc = by_interval(flows, "branch", place, "flow_mw", "limit_mw", "binding")
     ac = by_interval(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
     voltages = by_interval(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
     branches = [{**one, **dc[one["branch"]], "ac": ac.get(one["branch"])} for one in branches]

@@ -10,7 +10,10 @@ from gridaccord.report.figures import Json
 from gridaccord_base.json_text import json_text
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|html|js))\}\}")
-_OF_RUNS = ("sankey.js", "feeders.js", "carriers.js", "day_ahead.js", "agreement.js", "performance.js")
+_OF_RUNS = (
+    *("faults.js", "limits.js", "lines.js", "sankey.js", "feeders.js", "carriers.js"),
+    *("day_ahead.js", "agreement.js", "performance.js"),
+)
 _OF_BIDDING = ("bidding.html", "bidding.js", "feeder_charts.js", "feeder_map.js")
 
 
@@ -21,7 +24,16 @@ def page(figures: Json, title: str, facts: Mapping[str, str], places: object = N
     """
     document = figures | {"title": title, "facts": dict(facts), "places": places}
     left_out = [*(_OF_RUNS if "study" in figures else ("study.js",)), *(() if figures.get("bidding") else _OF_BIDDING)]
-    return filled("gridaccord.report", "page.html", document, left_out)
+    text = filled("gridaccord.report", "page.html", document, left_out)
+    return _without_sections(text, "run" if "study" in figures else "study")
+
+
+def _without_sections(text: str, kind: str) -> str:
+    """Return a page without the sections that only a `run` or only a `study` has, and without the links to them."""
+    body, start_of_scripts, scripts = text.partition("<script")
+    for section in re.finditer(f'<section class="card" id="([^"]+)" data-only="{kind}".*?</section>', body, re.DOTALL):
+        body = re.sub(f'<a href="#{section[1]}">.*?</a>', "", body.replace(section[0], ""))
+    return body + start_of_scripts + scripts
 
 
 def filled(package: str, template: str, document: Json, left_out: Container[str] = ()) -> str:

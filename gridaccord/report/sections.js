@@ -1,8 +1,7 @@
 // Shows each section for which the page has data. A page lacks the scripts that only runs or only bidding feeders need.
 
-document.querySelectorAll(`section[data-only="${STUDY ? "run" : "study"}"]`).forEach((section) => dropSection(section.id));
 const OF_BOTH = [showHead, showDiagnostics, showTiles, showSurpluses, showGrid, showNetwork, showPrices, showMix, showStores, showSecurity, DATA.bidding ? showBidding : () => dropSection("bidding")];
 const OF_ONE = STUDY
   ? [showSimulated, showLimits, showSeams]
-  : [showVerdict, showFeeders, showAc, showCarriers, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showPerformance, showColumns];
+  : [showVerdict, showFeeders, showAc, showCarriers, showDayAhead, showBindingLimits, showLines, showMoney, showScores, showAgreement, showFaults, showProof, showPerformance, showColumns];
 for (const show of [...OF_BOTH, ...OF_ONE]) show();

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from heapq import nlargest
 from typing import Any
 
@@ -24,8 +24,17 @@ def settlement_figures(table: pa.Table, regions: Sequence[str]) -> dict[str, obj
     own = table.filter(
         (pc.field("party") == pc.field("region")) & pc.field("party").isin(pa.array(regions, pa.string()))
     )
-    figures = {"transfers": _transfers(own, regions), "versions": _versions(own), "nettings": _nettings(table)}
-    return {**figures, "pays_room": bool(table.filter(pc.field("reason") == "room").num_rows)}
+    return {"transfers": _transfers(own, regions), "versions": _versions(own), "nettings": _nettings(table)}
+
+
+def beside_bills(table: pa.Table, area_of: Mapping[str, str]) -> dict[str, Counter[str]]:
+    """Return what the owners of each area got for `day_ahead` and for `room`. `area_of` has the area of each feeder."""
+    received = {reason: Counter[str]() for reason in ("day_ahead", "room")}
+    for row in each_row(
+        table.select(["reason", "region", "amount_micro"]).filter(pc.field("reason").isin([*received]))
+    ):
+        received[row["reason"]][area_of.get(row["region"], row["region"])] += row["amount_micro"]
+    return received
 
 
 def _transfers(table: pa.Table, regions: Sequence[str]) -> dict[str, dict[str, int]]:

@@ -16,10 +16,21 @@ def totals_json(overview: Overview) -> dict[str, object]:
     return {"currency": overview.currency, "totals": totals, "regions": overview.region_totals}
 
 
-def page_totals(overview: Overview) -> dict[str, object]:
+def page_totals(overview: Overview, *, has_all_regions: bool = True) -> dict[str, object]:
     """Return the same for a page, whose `regions` are only names."""
     printed = totals_json(overview)
-    return {"region_totals": printed.pop("regions"), **printed}
+    paid = who_paid(overview, has_all_regions=has_all_regions)
+    return {"region_totals": printed.pop("regions"), "who_paid": paid, **printed}
+
+
+def who_paid(overview: Overview, *, has_all_regions: bool = True) -> dict[str, float] | None:
+    """Return what `consumers` paid, and its parts for `producers` with stores and for `operators`, if all are known."""
+    paid = round(overview.totals.get("consumer_payments", nan), 2)
+    kept = round(overview.totals.get("operator_surplus", nan), 2)
+    # Without the other regions, the operators would seem to keep what they have paid for imports.
+    if not has_all_regions or isnan(paid - kept):
+        return None
+    return {"consumers": paid, "producers": paid - kept, "operators": kept}
 
 
 def trade_texts(overview: Overview, *, has_all_regions: bool) -> dict[str, str]:
@@ -31,12 +42,9 @@ def trade_texts(overview: Overview, *, has_all_regions: bool) -> dict[str, str]:
         energy = f"{totals['demand_mwh']:,.2f} MWh of electricity in {overview.hours.sum():,g} h"
         texts["trade"] = f"consumers bought {energy}, at {totals['lmp_weighted']:z,.2f} {currency}/MWh on average"
     texts |= total_texts(totals, currency, ["total_cost"])
-    paid = round(totals.get("consumer_payments", nan), 2)
-    kept = round(totals.get("operator_surplus", nan), 2)
-    # Without the other regions, the operators would seem to keep what they have paid for imports.
-    if has_all_regions and not isnan(paid - kept):
-        payees = f"producers and stores got {paid - kept:z,.2f}, and grid operators {kept:z,.2f}"
-        texts["who paid"] = f"consumers paid {paid:z,.2f} {currency} as scheduled; {payees}"
+    if paid := who_paid(overview, has_all_regions=has_all_regions):
+        payees = f"producers and stores got {paid['producers']:z,.2f}, and grid operators {paid['operators']:z,.2f}"
+        texts["who paid"] = f"consumers paid {paid['consumers']:z,.2f} {currency} as scheduled; {payees}"
     return texts
 
 

@@ -75,6 +75,9 @@ const starts = [...WRITTEN.values()];
 const labels = DATA.intervals.map((one) => clock(one.interval));
 const HAS_LONG_STEPS = (DATA.step || "interval") !== "interval";
 const hours = (one) => one.duration_s / 3600;
+// The end of an interval, with the offset from UTC of its start.
+const endOf = (at) => new Date(Date.parse(`${starts[at].slice(0, 19)}Z`) + 1000 * DATA.intervals[at].duration_s).toISOString();
+const spanText = (first, last) => `${labels[first]} to ${endOf(last).slice(0, 10) === starts[first].slice(0, 10) ? endOf(last).slice(11, 16) : clock(endOf(last))}`;
 const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso) || [""])[0]}`.replace("+00:00", "").replace("-", "−")))];
 
 // Areas and kinds of units. Neighbours in a list of colours also differ in lightness (after Okabe and Ito).
@@ -116,8 +119,41 @@ function grid(headings, rows, kinds, sums) {
   const head = el("tr", {}, headings.map((heading, column) => cell(heading === "" ? "td" : "th", heading, column)));
   const body = rows.map((row) => el("tr", {}, row.map((value, column) => cell("td", value, column))));
   if (sums) body.push(el("tr", { class: "sum" }, sums.map((value, column) => cell("td", value, column))));
-  return el("div", { class: "scroll" }, el("table", {}, [el("thead", {}, head), el("tbody", {}, body)]));
+  return scrolling(el("table", {}, [el("thead", {}, head), el("tbody", {}, body)]));
 }
+
+// The same without the columns in which no row has a value.
+function filledGrid(headings, rows, kinds) {
+  const filled = (cells) => [...cells].filter((_, column) => rows.some((row) => row[column]));
+  return grid(filled(headings), rows.map(filled), filled(kinds));
+}
+
+// A box in which a wide table scrolls, and says so. A number that an edge cuts would read as another one, so it is blurred.
+function scrolling(table) {
+  const box = el("div", { class: "scroll" }, table);
+  let cutBefore = "";
+  const mark = () => {
+    const isWide = box.scrollWidth > box.clientWidth + 1;
+    box.classList.toggle("wide", isWide);
+    if (isWide) box.tabIndex = 0;
+    else box.removeAttribute("tabindex");
+    const edges = box.getBoundingClientRect();
+    const cut = [...table.rows[0].cells].map((cell) => {
+      const { left, right } = cell.getBoundingClientRect();
+      return isWide && (left < edges.left - 1 || right - parseFloat(getComputedStyle(cell).paddingRight) > edges.right + 1);
+    });
+    if (String(cut) === cutBefore) return;
+    cutBefore = String(cut);
+    for (const row of table.rows) [...row.cells].forEach((cell, column) => cut[column] !== cell.classList.contains("cut") && cell.classList.toggle("cut"));
+  };
+  box.addEventListener("scroll", mark);
+  const watcher = new ResizeObserver(() => requestAnimationFrame(mark));
+  watcher.observe(box);
+  watcher.observe(table);
+  return box;
+}
+
+const folded = (summary, content) => el("details", { class: "more" }, [el("summary", {}, summary), content]);
 
 function legend(entries) {
   return el("p", { class: "key" }, entries.map(([name, color, dash]) => el("span", {}, [

@@ -75,7 +75,7 @@ def test_a_browser_shows_the_ranking_and_names_as_text(study, tmp_path):
         charts = browser.charts()
         assert "loading of the fullest branches in the feeder" in charts.names
         assert charts.faults == []
-        browser.type("#bidding-search", "f198")
+        browser.type("#bidding-search", "F198")
         assert "Only the 20 most congested feeders have charts" in browser.wait_for("#bidding-facts")
         assert browser.text("#bidding-count") == "1 of 200 feeders, the most congested first"
         assert shown_figures(browser)["feeder_congested_h/f198"] == "2"

@@ -8,6 +8,7 @@ import yaml
 
 import gridaccord as ga
 from gridaccord.api.running import RunListener
+from gridaccord.runs.results.overview import run_overview
 from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
@@ -180,5 +181,12 @@ def test_money_of_a_contract_between_regions_is_not_called_congestion_rent(tmp_p
     )
     text, complaints = opened(result.folder / "report.html", tmp_path)
     assert complaints == []
-    assert ">remainder<" in text
-    assert ">remainder: congestion rent" not in text
+
+    def row(name):
+        cells = re.search(f">{name}</td>(.*?)</tr>", text)[1].replace("\N{MINUS SIGN}", "-").replace(",", "")
+        return [float(amount) for amount in re.findall(r">(-?[\d.]+)<", cells)]
+
+    # A fee reaches the other region one interval later, so the fourth is still on its way.
+    assert row("contracts with other areas") == [-18, 18, 0]
+    rents = [totals["congestion_rent"] for totals in run_overview(result.folder).region_totals.values()]
+    assert row("remainder: congestion rent") == pytest.approx([*rents, sum(rents)], abs=0.01)
