@@ -76,7 +76,12 @@ const labels = DATA.intervals.map((one) => clock(one.interval));
 const HAS_LONG_STEPS = (DATA.step || "interval") !== "interval";
 const hours = (one) => one.duration_s / 3600;
 // The end of an interval, with the offset from UTC of its start.
-const endOf = (at) => new Date(Date.parse(`${starts[at].slice(0, 19)}Z`) + 1000 * DATA.intervals[at].duration_s).toISOString();
+function endOf(at) {
+  // A case may write its times without seconds. For any other form, the end is in UTC.
+  const seconds = /^:\d\d/.exec(starts[at].slice(16))?.[0] ?? "";
+  const start = Date.parse(`${starts[at].slice(0, 10)}T${starts[at].slice(11, 16)}${seconds}Z`);
+  return new Date((Number.isNaN(start) ? Date.parse(DATA.intervals[at].interval) : start) + 1000 * DATA.intervals[at].duration_s).toISOString();
+}
 const spanText = (first, last) => `${labels[first]} to ${endOf(last).slice(0, 10) === starts[first].slice(0, 10) ? endOf(last).slice(11, 16) : clock(endOf(last))}`;
 const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso) || [""])[0]}`.replace("+00:00", "").replace("-", "−")))];
 
