@@ -72,7 +72,7 @@ def binding_limits(tables: Mapping[str, pa.Table], place: Mapping[datetime, int]
 
 def branch_ends(tables: Mapping[str, pa.Table]) -> dict[str, list[str]]:
     """Return the two buses of each line and link."""
-    ends = {}
+    ends: dict[str, list[str]] = {}
     for table, column in (("links", "link"), ("flows", "branch")):
         if table in tables:
             rows = tables[table].group_by([column, "from_bus", "to_bus"]).aggregate([]).to_pylist()
