@@ -1,7 +1,9 @@
 """`gridaccord report`: the results of a run or a study on one HTML page that needs no network. The browser draws it.
 
 totals     the totals, as the command prints them
+limits     the limits that bind in a run, in the intact grid or after an outage
 lines      the figures of outages and losses
+faults     the faults of a run, with their intervals
 links      a link with losses as one link between real buses
 claims     where a run falls short of what its passed checks suggest
 areas      counts each bidding feeder in its area

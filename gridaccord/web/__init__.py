@@ -7,6 +7,8 @@ grid         the grid now: prices, gates, tie-lines, set points and meters
 blocks       a block with the proof that it is final, for everybody
 formula_words  a tariff's formula in words
 tariffs      tariffs in words
+price_history  the prices of a contract of supply, each with its dates
+owing        what a customer owes, and how to pay
 holders      what a link opens: invoices, consent, and readings with proofs
 visitor      opens a link without a browser
 customers    a customer's own entries and readings
