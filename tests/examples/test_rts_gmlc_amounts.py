@@ -11,6 +11,7 @@ import yaml
 
 import gridaccord as ga
 from gridaccord.scenario.day_ahead import planning
+from tests.docs import pictures
 from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
 from tests.examples.rts import flows_after_outages_mw, lines_of, optimum, read
 from tests.examples.support import EXAMPLES, proves, simulated, table, text_of
@@ -99,6 +100,9 @@ def test_a_feeder_with_voltages_leaves_the_bound_of_the_evening_true(monkeypatch
     turn = stages[-1].planned["ash"].turn
     assert turn.cost_micro / 1e6 == pytest.approx(cost, rel=2e-4)
     assert 0.995 * cost < turn.bound_micro / 1e6 <= 282_657
+    shown = pictures.figures_in(pictures.DOCS / "report.png")
+    paid = result.totals["consumer_payments"]
+    assert (shown["total_cost_eur"], shown["paid/consumers"]) == pytest.approx((cost, paid), rel=1e-3), "take it anew"
 
 
 def lane_flow(dispatch_mw: pd.Series) -> tuple[list[float], float]:

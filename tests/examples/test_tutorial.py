@@ -11,10 +11,12 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from tests.docs import pictures
 from tests.docs.pages import blocks, walk
 from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur, room_at_ridge_mw
 from tests.examples.support import EXAMPLES, by_interval, proves, series, simulated, table, text_of
 from tests.examples.surprises import surprises_in
+from tests.gridaccord.test_report import in_a_browser
 from tests.support.installed import Installed
 
 WALK = ["tutorial", "guides/compare-variants", "guides/python"]
@@ -176,3 +178,12 @@ def test_the_sampled_loss_of_load_is_near_the_exact_one() -> None:
     base_h, base_error_h, line_h, line_error_h = shown_numbers("LOLE h", 4)
     assert base_h == pytest.approx(lole_h(1), abs=3 * base_error_h)
     assert line_h == pytest.approx(lole_h(2), abs=3 * line_error_h)
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@in_a_browser
+def test_the_picture_has_the_figures_of_the_run_with_faults(walked: Path, tmp_path: Path, pytestconfig) -> None:
+    folder = pictures.DOCS if pytestconfig.getoption("--rewrite") else tmp_path
+    today = pictures.take(walked / "results/failures", folder / "tutorial.png")
+    assert pictures.figures_in(pictures.DOCS / "tutorial.png") == pytest.approx(today, rel=1e-4, abs=0.01)
