@@ -62,7 +62,8 @@ def unknown(commands: str) -> Iterator[str]:
         elif used := set(OPTION.findall(arguments)):
             yield from used - module_options(module)
     yield from (target for target in re.findall(r"^make ([a-z-]+)", text, re.MULTILINE) if target not in TARGETS)
-    yield from (path for path in re.findall(r"\b(?:examples|benchmarks)/[\w./@-]+", text) if not (ROOT / path).exists())
+    paths = re.findall(r"\b(?:tests/)?(?:examples|benchmarks)/[\w./@-]+", text)
+    yield from (path for path in paths if not (ROOT / path).exists())
 
 
 @pytest.mark.parametrize("page", PAGES)
