@@ -309,7 +309,7 @@ def test_neighbours_may_use_other_ids_and_another_base_power(founding):
             "branches",
             "north-south",
             {"reactance_pu": 0.21},
-            "tie-line north-south: susceptance is 498.753117 MW/rad in",
+            "tie-line north-south: susceptance is 500 MW/rad in region north, but 476.190476",
         ),
         (
             "branches",
