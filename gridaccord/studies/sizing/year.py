@@ -186,6 +186,7 @@ class SizedYear:
         self._program.set_bounds(sized.columns, np.minimum(low, high), high)
         self._build(variables)
         margins = self._program.margins()
+        self._program.release_memory()
         slopes = self._slopes(margins)
         if self.facts.overloads_may_pay:
             slopes = self._for_these_circuits(margins.cost, slopes)

@@ -67,3 +67,19 @@ def test_ctrl_c_ends_a_search_that_would_take_hours():
     with pytest.raises(KeyboardInterrupt):
         program.search(np.arange(50), 10**9)
     assert program._highs.getModelStatus() == highspy.HighsModelStatus.kInterrupt
+
+
+def test_a_program_goes_on_from_its_basis_after_it_has_released_its_memory():
+    """Each of many units has 1 MW, and costs its number. The demand takes the first hundred and a half."""
+    count = 30_000
+    demand_mw = np.array([100.5])
+    matrix = sp.csc_matrix(np.ones((1, count)))
+    program = LinearProgram(np.arange(float(count)), matrix, demand_mw, demand_mw, np.zeros(count), np.ones(count))
+    solver = program._highs
+    assert program.solve().objective == pytest.approx(4950 + 50)
+    program.release_memory()
+    assert program._highs is not solver
+    assert program.solve().duals.tolist() == [100]
+    assert program._highs.getInfo().simplex_iteration_count == 0
+    program.set_column_bounds(np.array([1]), np.zeros(1), np.zeros(1))
+    assert program.solve().objective == pytest.approx(5050 - 1 + 50.5)
