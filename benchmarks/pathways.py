@@ -54,6 +54,8 @@ BATTERY_HOURS = 4
 BATTERY_EFFICIENCY = 0.95
 COAL_RETIRES = 2040
 _BUSES_PER_SITE = 8
+_MOST_MW = 30_000
+"""No site reaches this size. It limits the sum of all vintages in GridAccord, but each of them in PyPSA."""
 _SAMPLE_S = 0.25
 _SEARCH = """
 import contextlib, json, sys, time, gridaccord, gridaccord.report.compare.plan, gridaccord.studies.sizing.choosing
@@ -159,7 +161,7 @@ def drawn_system(seed: int, bus_count: int, days: int) -> System:
         units.append(Resource(f"{fuel} {bus}", bus, 0, round(1.3 * mean_mw[at]), co2_t_per_mwh=co2_t_per_mwh))
         costs.append(CostRow(units[-1].id, (0, round(cost_per_mwh * draw.uniform(0.8, 1.2), 2))))
     count = -(-bus_count // _BUSES_PER_SITE)
-    sites = [Site(kind, bus, 8000) for kind in TECHNOLOGIES for bus in draw.choice(buses, count, False).tolist()]
+    sites = [Site(kind, bus, _MOST_MW) for kind in TECHNOLOGIES for bus in draw.choice(buses, count, False).tolist()]
     hours = np.arange(24 * days)
     times = pd.date_range("2030-01-01", periods=len(hours), freq="h", tz="UTC", name="time")
     winter = np.cos(2 * np.pi * hours / len(hours))
