@@ -20,9 +20,9 @@ import typer
 
 from benchmarks.cases import Column, Criterion, JsonOption, Row, RowFile, conclude, print_table, progress
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy.contracts import CONTRACTS, PAID_EVENT
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import CONTRACTS_MAX, PPM, Contracts, Terms
+from coordinator.extensions.contracts.chain import CONTRACTS, PAID_EVENT
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import CONTRACTS_MAX, PPM, Contracts, Terms
 from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION, Billed
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch

@@ -25,7 +25,7 @@ import typer
 from benchmarks.cases import Criterion, conclude, progress
 from benchmarks.processes import ROOT, environment
 from benchmarks.street import TARIFFS, Street
-from coordinator.economy.supply.sharing import share
+from coordinator.extensions.retail.sharing import share
 
 _MONTH, _MOST_MB, _MOST_OF_READING, _MOST_OF_TENTH = "2025-10", 2000, 5, 12
 _MOST_OF_RELEASE = 1.2

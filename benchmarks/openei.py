@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
-from coordinator.economy.supply.tariffs import MONTH_NAMES
+from coordinator.extensions.retail.tariffs import MONTH_NAMES
 
 Keys = dict[str, Any]
 _LIMITS = {

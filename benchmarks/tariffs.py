@@ -29,8 +29,8 @@ import gridaccord
 from benchmarks.cases import Criterion, conclude
 from benchmarks.openei import IncompleteTariffError, Keys, components_of
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy.supply.books import RUN
-from coordinator.economy.supply.module import INVOICES, SUPPLY, Confirmed, new_run
+from coordinator.extensions.retail.books import RUN
+from coordinator.extensions.retail.module import INVOICES, SUPPLY, Confirmed, new_run
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import BlockContext, Context
 from coordinator.market.offers import MICRO

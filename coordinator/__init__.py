@@ -9,9 +9,7 @@ market/      offers, clearing, and the coupling of regions
 commitment/  the day-ahead stage: which units run, and what they may offer
 escrow/      payments between chains: either all parts of a payment happen, or none
 interval/    one market interval, from offers to bills
-day_ahead/   the day-ahead stage on chains: rounds, plans, fitted offers and side payments
-economy/     contracts between participants, with payments computed from bills
-treasury/    debts, bank payments, and the surplus of neutral accounts
+extensions/  optional ledger modules: the day-ahead stage, contracts, retail and the treasury
 settings/    the settings of chains that scenarios and consortium files share
 format2/     reads the chains of the first release, and carries their books over
 simulation/  simulated chains with random faults, reproducible from a seed

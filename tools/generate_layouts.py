@@ -16,10 +16,10 @@ from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 
-from coordinator.economy.consent import Holder, Permission, Read
-from coordinator.economy.contracts.books import Contract
-from coordinator.economy.matching import Matched
-from coordinator.economy.supply.records import CustomerAccount, Invoice, Payment
+from coordinator.extensions.contracts.chain.books import Contract
+from coordinator.extensions.contracts.matching import Matched
+from coordinator.extensions.retail.consent import Holder, Permission, Read
+from coordinator.extensions.retail.records import CustomerAccount, Invoice, Payment
 from coordinator.interval.chain.region.charges import Charge, Reason
 from coordinator.interval.chain.region_records import Parameters, Position
 from coordinator.interval.conduct.scores import Lost

@@ -23,10 +23,10 @@ from actors.fleet.roles import registered_identities
 from actors.regions.feeder_mail import Letters, latest_letters, missing_curves
 from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from coordinator.commitment.pricing.availability import Derate
-from coordinator.day_ahead.books import DayPlan, Instruction
-from coordinator.day_ahead.shares import changed_shares
-from coordinator.economy.contracts import DUE_PREFIXES, blocks_to_pay, has_payments_due
-from coordinator.economy.contracts import NAME as CONTRACTS
+from coordinator.extensions.contracts.chain import DUE_PREFIXES, blocks_to_pay, has_payments_due
+from coordinator.extensions.contracts.chain import NAME as CONTRACTS
+from coordinator.extensions.day_ahead.books import DayPlan, Instruction
+from coordinator.extensions.day_ahead.shares import changed_shares
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import DISPATCH_EVENT, GRID_CHANGE, NAME, OUTAGE, TARGET
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS

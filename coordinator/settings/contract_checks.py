@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
 
-from coordinator.economy.formula import FormulaError, evaluate
-from coordinator.economy.pays import DRAWN, Compiled
-from coordinator.economy.terms import DAY_FACTS, FACTS, Terms
+from coordinator.extensions.contracts.formula import FormulaError, evaluate
+from coordinator.extensions.contracts.pays import DRAWN, Compiled
+from coordinator.extensions.contracts.terms import DAY_FACTS, FACTS, Terms
 from coordinator.interval.statements.sites import Site
 from topology.grid import ELECTRICITY
 

@@ -12,7 +12,7 @@ contracts:
     pays: billed + withdrawn_wh * rate
     values: {rate: 0.09 EUR/kWh}
 
-`coordinator.economy.terms` lists the facts that a formula can use. `gridaccord contract new` writes common contracts.
+`coordinator.extensions.contracts.terms` lists the facts that a formula can use. `gridaccord contract new` writes common contracts.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from pydantic import (
 )
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
-from coordinator.economy.pays import Compiled, Quantities, compile_pays
-from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, RENT, Offset, Terms, offsets_of
+from coordinator.extensions.contracts.baseline import DAY_S, SEARCHED_DAYS
+from coordinator.extensions.contracts.pays import Compiled, Quantities, compile_pays
+from coordinator.extensions.contracts.terms import BASELINE_DAYS_MAX, PPM, RENT, Offset, Terms, offsets_of
 from coordinator.interval.statements.sites import Site
 from coordinator.market.offers import MICRO
 from coordinator.settings import codes

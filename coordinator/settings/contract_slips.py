@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterator, Mapping
 from fractions import Fraction
 
-from coordinator.economy.formula import COMPARED, Term
-from coordinator.economy.pays import DRAWN, WITHOUT_PERIOD, Compiled, Quantities, counts_periods
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM, Terms
+from coordinator.extensions.contracts.formula import COMPARED, Term
+from coordinator.extensions.contracts.pays import DRAWN, WITHOUT_PERIOD, Compiled, Quantities, counts_periods
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import PPM, Terms
 from coordinator.settings.codes import CONTRACT_FACTOR, CONTRACT_VALUE_UNCLEAR
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.quantities import PLAIN, read_quantity

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.module import SKIPPED_MAX
-from coordinator.economy.supply.records import DAY_ITEMS, PERIOD, Invoice, Item, Line, Month, meter_of_part
-from coordinator.economy.terms import PPM
+from coordinator.extensions.contracts.terms import PPM
+from coordinator.extensions.retail.module import SKIPPED_MAX
+from coordinator.extensions.retail.records import DAY_ITEMS, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.market.offers import MICRO
 from gridaccord.billing import codes
 from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders

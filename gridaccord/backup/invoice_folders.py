@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from coordinator.economy.supply.books import SupplyBooks
+from coordinator.extensions.retail.books import SupplyBooks
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.setup.home import Home
 from gridaccord.backup import codes

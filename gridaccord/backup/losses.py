@@ -7,6 +7,8 @@ from collections.abc import Collection, Iterator
 
 from coordinator.escrow.ledger.finalized import hub_books, registered
 from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.extensions.treasury.balances import balances_micro
+from coordinator.extensions.treasury.bank import recorded_payments
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_shipments import remitted
@@ -16,8 +18,6 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Store
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
-from coordinator.treasury.balances import balances_micro
-from coordinator.treasury.bank import recorded_payments
 from gridaccord.backup.report_files import Filed
 from gridaccord.ledgers.reconciliation import compared_settlements, hub_ledger
 from gridaccord_base.text import utc_text

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator.economy.consent import Fetch, Grant, Permission, Revoke
+from coordinator.extensions.retail.consent import Fetch, Grant, Permission, Revoke
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum

@@ -15,8 +15,8 @@ from coordinator.commitment.costs import switches
 from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
 from coordinator.commitment.pricing.result import Position, Priced
 from coordinator.commitment.pricing.settlement import Payment, payments
-from coordinator.day_ahead.books import DayPlan, names_of
-from coordinator.day_ahead.reserve_charges import ReserveCharges
+from coordinator.extensions.day_ahead.books import DayPlan, names_of
+from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Home

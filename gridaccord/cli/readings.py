@@ -13,8 +13,8 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from coordinator.economy.supply.courses import amendments_of
-from coordinator.economy.supply.records import FOREVER_S
+from coordinator.extensions.retail.courses import amendments_of
+from coordinator.extensions.retail.records import FOREVER_S
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
 from coordinator.node.setup.home import Home
 from gridaccord.billing import codes

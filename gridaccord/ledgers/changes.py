@@ -8,8 +8,9 @@ from decimal import Decimal
 
 from google.protobuf.message import Message
 
-from coordinator.day_ahead.board import BoardChange
 from coordinator.escrow.ledger.handlers import RegionChange, Thaw
+from coordinator.extensions.day_ahead.board import BoardChange
+from coordinator.extensions.treasury.surplus import Payout
 from coordinator.interval.chain.region_records import NamedResource
 from coordinator.interval.statements.changes import CouplingChange, IntervalChange, MarketTerms, NewEnds, SealingChange
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -19,7 +20,6 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.approvals import LostApprovers
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import MICRO
-from coordinator.treasury.surplus import Payout
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 TYPED_CHANGES: Mapping[str, type[Message] | type[Record]] = {

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
 from coordinator.consensus.header import Header, decode_header
-from coordinator.economy.supply.books import SupplyBooks
+from coordinator.extensions.retail.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region.ceilings import MarketMeters
 from coordinator.interval.chain.region_records import Parameters, Resource

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from coordinator.economy.contracts import END, End
-from coordinator.economy.remittances import Allowance, Remittance
 from coordinator.escrow.ledger.approving import PAYMENT, Legs
 from coordinator.escrow.ledger.handlers import NewRegion, RegionChange, Replay
+from coordinator.extensions.contracts.chain import END, End
+from coordinator.extensions.contracts.remittances import Allowance, Remittance
+from coordinator.extensions.treasury.bank import BANK_PAYMENT, BankPayment
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.letters import NewFeeder
 from coordinator.ledger.machine.agreements import Agreement, Proposal
@@ -16,7 +17,6 @@ from coordinator.ledger.machine.approvals import APPROVERS, SIGNATURES, Amounts,
 from coordinator.ledger.machine.registry import QUORUM
 from coordinator.ledger.machine.state import ACCEPT, SIGNAL, Change
 from coordinator.node.setup.home import Home
-from coordinator.treasury.bank import BANK_PAYMENT, BankPayment
 from gridaccord.ledgers.changes import change_text, decimal_text
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord_base.text import printable, utc_text

@@ -6,10 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from datetime import UTC, datetime
 
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.contracts.books import Contract
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM
+from coordinator.extensions.contracts.chain import RegionContracts
+from coordinator.extensions.contracts.chain.books import Contract
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import PPM
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 
 from actors.fleet.roles import registered_identities
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.limits import LimitResult

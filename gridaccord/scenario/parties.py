@@ -15,7 +15,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from coordinator.economy.terms import BASELINE_DAYS_MAX, RESOURCES_MAX
+from coordinator.extensions.contracts.terms import BASELINE_DAYS_MAX, RESOURCES_MAX
 from gridaccord_base.settings import Name, Strict
 
 Amount = Annotated[float, Field(ge=0, le=1e6)]

@@ -18,9 +18,15 @@ from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.commitment.pricing.sold_power import SoldPower
-from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
-from coordinator.day_ahead.reserve_charges import ReserveCharges
-from coordinator.day_ahead.uplift import carrier_prices, day_lines, product_values, uplift_parts, with_transfers
+from coordinator.extensions.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
+from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
+from coordinator.extensions.day_ahead.uplift import (
+    carrier_prices,
+    day_lines,
+    product_values,
+    uplift_parts,
+    with_transfers,
+)
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.sites import Site, sites_of_network

@@ -20,11 +20,11 @@ from cachetools import LRUCache, TTLCache
 from starlette.exceptions import HTTPException
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy import consent
-from coordinator.economy.consent import Consents, Holder
-from coordinator.economy.supply import books as supply
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.records import Connection
+from coordinator.extensions.retail import books as supply
+from coordinator.extensions.retail import consent
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.consent import Consents, Holder
+from coordinator.extensions.retail.records import Connection
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region import books as region
 from coordinator.interval.conduct.meter_names import parse_register_name

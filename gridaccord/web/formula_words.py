@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from coordinator.economy.formula import FormulaError, Term
-from coordinator.economy.supply.counting import CHARGED, names_of
-from coordinator.economy.supply.tariffs import Component, Formula, Unit
+from coordinator.extensions.contracts.formula import FormulaError, Term
+from coordinator.extensions.retail.counting import CHARGED, names_of
+from coordinator.extensions.retail.tariffs import Component, Formula, Unit
 from gridaccord.billing.invoices.formulas import term_of
 
 _FACTS = {

@@ -1,6 +1,6 @@
 """Answers the holder of a link: a supplier's customer, or a third party with a customer's permission.
 
-`coordinator.economy.consent` decides which meter and period a holder may read. A third party gets readings only after
+`coordinator.extensions.retail.consent` decides which meter and period a holder may read. A third party gets readings only after
 the chain has recorded its request. Names, notes and pages of invoices come from the supplier's folder.
 """
 
@@ -17,10 +17,10 @@ from pathlib import Path
 from starlette.exceptions import HTTPException
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy import consent
-from coordinator.economy.consent import Act, Consents, Grant, Holder
-from coordinator.economy.supply.books import CONNECTION, Receivables, SupplyBooks
-from coordinator.economy.supply.records import DAY_S, Connection
+from coordinator.extensions.retail import consent
+from coordinator.extensions.retail.books import CONNECTION, Receivables, SupplyBooks
+from coordinator.extensions.retail.consent import Act, Consents, Grant, Holder
+from coordinator.extensions.retail.records import DAY_S, Connection
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.records import DEVICE, Device

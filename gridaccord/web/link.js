@@ -73,7 +73,7 @@ function periodFields({ first, last }, fromS, untilS) {
   return () => [Math.max(fromS, dayStart(first.value)), Math.min(untilS, dayStart(last.value, 1))];
 }
 
-// Sign an act of coordinator/economy/consent.py, and return when it is final.
+// Sign an act of coordinator/extensions/retail/consent.py, and return when it is final.
 async function act(content, text = "") {
   await askOwn(chain, "consent", join(sized(text), signer.publicKey, await signed(chain, 6, content), content));
 }

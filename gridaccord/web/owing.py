@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.economy.supply.open_items import OpenItem, OpenItems
+from coordinator.extensions.retail.open_items import OpenItem, OpenItems
 from gridaccord.billing.documents.content import due_day, is_collected
 from gridaccord.billing.invoices.customers import Address
 from gridaccord.billing.invoices.pages import ANY_LANGUAGE

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from itertools import pairwise
 
-from coordinator.economy.supply.books import COMMUNITY, PRICES, SupplyBooks, key_of
-from coordinator.economy.supply.records import FOREVER_S, Supply
-from coordinator.economy.supply.tariffs import Community, Component, ListedSale, PriceList, Rate
+from coordinator.extensions.retail.books import COMMUNITY, PRICES, SupplyBooks, key_of
+from coordinator.extensions.retail.records import FOREVER_S, Supply
+from coordinator.extensions.retail.tariffs import Community, Component, ListedSale, PriceList, Rate
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord.web.ledgers import Json

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.records import FOREVER_S, Item, Supply
-from coordinator.economy.supply.tariffs import MARKET, Community, Component, PriceList, Rate, SharingKey, VatRates
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import PPM
+from coordinator.extensions.retail.records import FOREVER_S, Item, Supply
+from coordinator.extensions.retail.tariffs import MARKET, Community, Component, PriceList, Rate, SharingKey, VatRates
 from gridaccord.ledgers.verify import decimal, money
 from gridaccord.web.formula_words import formula_in_words
 

@@ -13,8 +13,8 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, Field, ValidationError
 
-from coordinator.economy.consent import Act, Consents, Fetch, Grant, Holder, Permission, Revoke
-from coordinator.economy.supply.records import FOREVER_S
+from coordinator.extensions.retail.consent import Act, Consents, Fetch, Grant, Holder, Permission, Revoke
+from coordinator.extensions.retail.records import FOREVER_S
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View

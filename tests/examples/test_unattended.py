@@ -15,7 +15,7 @@ from actors.simulated.clock import Clock
 from benchmarks.week.books import chain_folder, read_books
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.global_clock import simulated_time
-from coordinator.day_ahead.books import DayAhead
+from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.storage.files import create_private
 from coordinator.node.setup.certificates import renew

@@ -12,9 +12,9 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from coordinator.economy.contracts import id_of
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import Contracts, Terms
+from coordinator.extensions.contracts.chain import id_of
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import Contracts, Terms
 from coordinator.interval.chain.region.sites import sites_section
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.agreements import Agreement
@@ -22,8 +22,8 @@ from coordinator.ledger.machine.state import PROPOSE
 from coordinator.settings.contract_file import ContractFile
 from gridaccord.cli.accounts import contract
 from protos.gridaccord.v1.ledger_pb2 import NewDevice
-from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
-from tests.coordinator.economy.test_contracts import TARIFF
+from tests.coordinator.extensions.contracts.economy_support import HOUR_S, Region, hour
+from tests.coordinator.extensions.contracts.test_contracts import TARIFF
 from tests.coordinator.ledger.support import MILLION, TIME_MS
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

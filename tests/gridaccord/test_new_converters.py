@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from coordinator.economy.origin import Certificates
+from coordinator.extensions.contracts.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals
 from coordinator.interval.statements.topics import Interval

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from cryptography import x509
 
-from coordinator.day_ahead.books import DayAhead
-from coordinator.day_ahead.settling import have_lapsed
 from coordinator.escrow.ledger.registration import member_section
+from coordinator.extensions.day_ahead.books import DayAhead
+from coordinator.extensions.day_ahead.settling import have_lapsed
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import NAME as INTERVALS

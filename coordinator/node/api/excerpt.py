@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 
-from coordinator.day_ahead import board
-from coordinator.day_ahead import books as day_ahead
+from coordinator.extensions.day_ahead import board
+from coordinator.extensions.day_ahead import books as day_ahead
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.region import INTERVAL_REGION, RegionIntervals
 from coordinator.interval.chain.region.books import PERIOD_KEY, PREFIX, SCHEDULE_KEY

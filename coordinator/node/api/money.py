@@ -10,6 +10,14 @@ from weakref import WeakKeyDictionary
 
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.extensions.treasury.cover import (
+    NOTICE_DAYS,
+    AccountCover,
+    account_covers,
+    expected_spending_micro,
+    region_covers,
+)
+from coordinator.extensions.treasury.surplus import surplus_micro
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_debts import DEBT_KEY
 from coordinator.interval.chain.region import RegionIntervals
@@ -24,8 +32,6 @@ from coordinator.market.offers import MICRO
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.metrics import NodeMetrics
-from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers, expected_spending_micro, region_covers
-from coordinator.treasury.surplus import surplus_micro
 from gridaccord_base.grouping import grouped
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.series import SECONDS_PER_HOUR

@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead import board, books, results
+from coordinator.extensions.day_ahead import board, books, results
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.ledger.errors import InvalidTransaction, KeyFileError, SequenceTaken, TryAgain

@@ -12,11 +12,11 @@ from contextlib import closing
 from itertools import islice
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.module import AT_ONCE, INVOICES, Confirmed
-from coordinator.economy.supply.pricing import Pricing, Usage
-from coordinator.economy.supply.records import Run
-from coordinator.economy.supply.usage import month_usage
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.module import AT_ONCE, INVOICES, Confirmed
+from coordinator.extensions.retail.pricing import Pricing, Usage
+from coordinator.extensions.retail.records import Run
+from coordinator.extensions.retail.usage import month_usage
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee

@@ -11,10 +11,18 @@ from coordinator.commitment.model import Assets
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid
 from coordinator.commitment.reserves import Holder
-from coordinator.day_ahead import board, books
-from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
-from coordinator.day_ahead.books import DayAhead, DayPlan, Derates, FeederDay, Instruction, Instructions, Models
-from coordinator.day_ahead.results import RESULT, Result
+from coordinator.extensions.day_ahead import board, books
+from coordinator.extensions.day_ahead.board import Board, Leave, Post, Rounds, round_key
+from coordinator.extensions.day_ahead.books import (
+    DayAhead,
+    DayPlan,
+    Derates,
+    FeederDay,
+    Instruction,
+    Instructions,
+    Models,
+)
+from coordinator.extensions.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL

@@ -13,15 +13,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import product
 
-from coordinator.economy import consent
-from coordinator.economy.consent import Holder
-from coordinator.economy.contracts import books as contracts
-from coordinator.economy.origin import Certificates
-from coordinator.economy.supply import books as supply
-from coordinator.economy.supply.module import market_contracts
-from coordinator.economy.supply.records import Connection
-from coordinator.economy.terms import RENT
 from coordinator.escrow.ledger.money import money_key
+from coordinator.extensions.contracts.chain import books as contracts
+from coordinator.extensions.contracts.origin import Certificates
+from coordinator.extensions.contracts.terms import RENT
+from coordinator.extensions.retail import books as supply
+from coordinator.extensions.retail import consent
+from coordinator.extensions.retail.consent import Holder
+from coordinator.extensions.retail.module import market_contracts
+from coordinator.extensions.retail.records import Connection
 from coordinator.interval.chain.region import books as region
 from coordinator.interval.chain.region.charges import Reason, charge_key
 from coordinator.interval.chain.region.sites import region_carriers

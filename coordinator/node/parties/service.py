@@ -15,7 +15,8 @@ import grpc
 from cachetools import LRUCache, TTLCache
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.economy.contracts import END, PAY_DEBT
+from coordinator.extensions.contracts.chain import END, PAY_DEBT
+from coordinator.extensions.treasury.bank import BANK_PAYMENT
 from coordinator.interval.chain.region.enclosures import TO_PARENT_BYTES_MAX
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.transaction import decode_transaction
@@ -33,7 +34,6 @@ from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, authenticate
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
 from coordinator.runtime import runtime
-from coordinator.treasury.bank import BANK_PAYMENT
 from protos.gridaccord.v1 import service_pb2 as pb
 
 KINDS = (ACCEPT, END, PAY_DEBT, BANK_PAYMENT, APPROVERS)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.day_ahead import board
+from coordinator.extensions.day_ahead import board
 from coordinator.node.setup.home import without_unused
 from coordinator.node.setup.interval_genesis import CutGrid, PublicMarket
 from coordinator.node.setup.roles import Sections

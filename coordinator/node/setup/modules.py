@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from importlib.metadata import entry_points
 
-from coordinator.day_ahead.board import DAY_AHEAD_HUB
-from coordinator.day_ahead.module import DAY_AHEAD
-from coordinator.economy.consent import CONSENT
-from coordinator.economy.contracts import CONTRACTS
-from coordinator.economy.origin import ORIGIN
-from coordinator.economy.supply.module import SUPPLY
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
+from coordinator.extensions.contracts.chain import CONTRACTS
+from coordinator.extensions.contracts.origin import ORIGIN
+from coordinator.extensions.day_ahead.board import DAY_AHEAD_HUB
+from coordinator.extensions.day_ahead.module import DAY_AHEAD
+from coordinator.extensions.retail.consent import CONSENT
+from coordinator.extensions.retail.module import SUPPLY
+from coordinator.extensions.treasury.module import TREASURY
 from coordinator.format2.predecessor import PREDECESSOR
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import INTERVAL_REGION
@@ -23,7 +24,6 @@ from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
 from coordinator.node.setup.first_approvers import FIRST_APPROVERS
-from coordinator.treasury.module import TREASURY
 
 GROUP = "gridaccord.modules"
 

@@ -18,11 +18,11 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from coordinator.day_ahead.board import Board
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.escrow.protocol.books import HubBooks
 from coordinator.escrow.protocol.types import Kind
+from coordinator.extensions.day_ahead.board import Board
 from coordinator.interval.chain.exchange_before_v10 import Exchanges
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import HubIntervals

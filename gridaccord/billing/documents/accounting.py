@@ -12,8 +12,8 @@ from decimal import Decimal
 from operator import attrgetter
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.open_items import OpenItems
-from coordinator.economy.supply.records import ENERGIES, Invoice, Item, Line
+from coordinator.extensions.retail.open_items import OpenItems
+from coordinator.extensions.retail.records import ENERGIES, Invoice, Item, Line
 from gridaccord.billing.documents.outbox import Order
 from gridaccord.billing.invoices.customers import Address
 from topology.tables.text import as_text

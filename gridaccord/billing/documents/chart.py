@@ -8,7 +8,7 @@ from itertools import accumulate, count
 from operator import sub
 from typing import NamedTuple
 
-from coordinator.economy.supply.records import Day, Item
+from coordinator.extensions.retail.records import Day, Item
 
 HEIGHT, _STEPS_MAX = 130, 5
 _FROM_TOP = (Item.FROM_GRID, Item.FROM_COMMUNITY, Item.FROM_CONTRACT, Item.TO_CONTRACT, Item.TO_COMMUNITY, Item.TO_GRID)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import date, timedelta
 from typing import Literal, NamedTuple
 
-from coordinator.economy.supply.records import Invoice, Item, months_of
+from coordinator.extensions.retail.records import Invoice, Item, months_of
 from gridaccord.billing.documents.accounting import local_day
 from gridaccord.billing.documents.chart import Chart, chart_of
 from gridaccord.billing.documents.language import Language

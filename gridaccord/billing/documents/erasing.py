@@ -6,7 +6,7 @@ import csv
 import io
 from pathlib import Path
 
-from coordinator.economy.consent import Consents, Holder
+from coordinator.extensions.retail.consent import Consents, Holder
 from coordinator.ledger.storage.files import install_replacement, write_replacement
 from gridaccord.billing.documents.links import Tokens
 from gridaccord.billing.documents.notes import note_file

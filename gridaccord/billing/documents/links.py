@@ -16,7 +16,7 @@ from pathlib import Path
 import segno
 
 from coordinator.consensus.signing import Ed25519Signer, Signer
-from coordinator.economy.consent import LINKS, LINKS_AT_ONCE, NO_KEY, Consents, Holder, Link, Links
+from coordinator.extensions.retail.consent import LINKS, LINKS_AT_ONCE, NO_KEY, Consents, Holder, Link, Links
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.keys import create_key, load_key
 from gridaccord.billing.invoices.ledger import Ledger

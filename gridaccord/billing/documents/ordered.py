@@ -6,9 +6,9 @@ from collections import defaultdict
 from dataclasses import replace
 from itertools import batched
 
-from coordinator.economy.supply.module import AT_ONCE, SET_ORDERS, BankOrders
-from coordinator.economy.supply.open_items import NO_PERIOD, references_in
-from coordinator.economy.supply.records import BankOrder, Invoice
+from coordinator.extensions.retail.module import AT_ONCE, SET_ORDERS, BankOrders
+from coordinator.extensions.retail.open_items import NO_PERIOD, references_in
+from coordinator.extensions.retail.records import BankOrder, Invoice
 from gridaccord.billing import codes
 from gridaccord.billing.documents.outbox import Order, Outbox
 from gridaccord.billing.invoices.ledger import Ledger

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ValidationError
 
-from coordinator.economy.supply.records import BankOrder, Part, SetOff
+from coordinator.extensions.retail.records import BankOrder, Part, SetOff
 from coordinator.ledger.storage.files import replace_file, sync_folder
 from gridaccord.billing.invoices.ledger import InvoiceError
 from gridaccord_base.json_text import json_text

@@ -14,7 +14,7 @@ from pathlib import Path
 from jinja2 import Environment, StrictUndefined, Template
 from markupsafe import Markup, escape
 
-from coordinator.economy.consent import Link
+from coordinator.extensions.retail.consent import Link
 from coordinator.ledger.verification.proof_file import ProofFile
 from gridaccord.billing.documents.chart import HEIGHT
 from gridaccord.billing.documents.content import Content, Phrase, Text

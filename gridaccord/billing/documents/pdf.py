@@ -34,7 +34,7 @@ from reportlab.platypus import (
 )
 from reportlab.platypus.doctemplate import LayoutError
 
-from coordinator.economy.supply.records import Item
+from coordinator.extensions.retail.records import Item
 from gridaccord.billing.documents.chart import HEIGHT
 from gridaccord.billing.documents.content import Content, Days, Link, Part, Phrase, Row, Text
 from gridaccord.billing.documents.links import code_of

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from coordinator.economy.supply.books import PREFIX, invoice_key
-from coordinator.economy.supply.records import Invoice
+from coordinator.extensions.retail.books import PREFIX, invoice_key
+from coordinator.extensions.retail.records import Invoice
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import ProofFile, proof_of_entries
 from gridaccord.ledgers import verify

@@ -8,8 +8,8 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from coordinator.economy.supply.books import Receivables
-from coordinator.economy.supply.records import Invoice
+from coordinator.extensions.retail.books import Receivables
+from coordinator.extensions.retail.records import Invoice
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.store import Store
 from gridaccord.billing import codes

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from coordinator.economy.supply.books import INVOICE, PREFIX, RUN, SupplyBooks
-from coordinator.economy.supply.pricing import Pricing, Usage
-from coordinator.economy.supply.records import Invoice, Run
-from coordinator.economy.supply.usage import month_usage
+from coordinator.extensions.retail.books import INVOICE, PREFIX, RUN, SupplyBooks
+from coordinator.extensions.retail.pricing import Pricing, Usage
+from coordinator.extensions.retail.records import Invoice, Run
+from coordinator.extensions.retail.usage import month_usage
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.ledger.verification.audit_report import Finding

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 
-from coordinator.economy.formula import FormulaError, evaluate
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.counting import CHARGED, result_of
-from coordinator.economy.supply.records import Invoice, Item, Line, Month
-from coordinator.economy.supply.tariffs import IMPORT_ITEMS, Component, Unit
+from coordinator.extensions.contracts.formula import FormulaError, evaluate
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.counting import CHARGED, result_of
+from coordinator.extensions.retail.records import Invoice, Item, Line, Month
+from coordinator.extensions.retail.tariffs import IMPORT_ITEMS, Component, Unit
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.tariffs import TariffFile

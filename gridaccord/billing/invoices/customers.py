@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.records import FOREVER_S, METER_BYTES, STEP_S, Payment, Supply
-from coordinator.economy.terms import PPM
+from coordinator.extensions.contracts.terms import PPM
+from coordinator.extensions.retail.records import FOREVER_S, METER_BYTES, STEP_S, Payment, Supply
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.market.offers import MICRO

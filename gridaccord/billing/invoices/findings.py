@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.economy.supply.records import Month
+from coordinator.extensions.retail.records import Month
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.ledger import SUPPLIER, InvoiceError, Ledger

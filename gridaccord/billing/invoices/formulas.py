@@ -7,11 +7,11 @@ from collections.abc import Iterable, Sequence
 from fractions import Fraction
 from functools import lru_cache
 
-from coordinator.economy.formula import LENGTH_MAX, FormulaError, Part, Term, check_formula, is_name
-from coordinator.economy.pays import CHAIN_UNITS, Compiler, Number, PaysParser, leaves
-from coordinator.economy.ratios import Factor, Ratio, TooLongError
-from coordinator.economy.supply.counting import CHARGED, MEASURED, names_of
-from coordinator.economy.supply.tariffs import KNOWN_AS_BYTES, Component, Formula, Unit
+from coordinator.extensions.contracts.formula import LENGTH_MAX, FormulaError, Part, Term, check_formula, is_name
+from coordinator.extensions.contracts.pays import CHAIN_UNITS, Compiler, Number, PaysParser, leaves
+from coordinator.extensions.contracts.ratios import Factor, Ratio, TooLongError
+from coordinator.extensions.retail.counting import CHARGED, MEASURED, names_of
+from coordinator.extensions.retail.tariffs import KNOWN_AS_BYTES, Component, Formula, Unit
 from gridaccord_base.quantities import ENERGY, MONEY, PLAIN, POWER, Dimension, read_quantity
 
 _STATED = re.compile(r"(?<![\w.])\d+(?:\.\d+)? ?(?:%|(?!(?i:and|or)\b)(?:[^\W\d_]|[€£$¢])+(?:/[^\W\d_]+\b)*)")

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from datetime import date, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.profiles import STEPS_PER_DAY
-from coordinator.economy.supply.records import HOUR_S, STEP_S, Invoice, Item
-from coordinator.economy.supply.tariffs import IMPORT_ITEMS
-from coordinator.economy.supply.usage import Gap, Lack
+from coordinator.extensions.retail.profiles import STEPS_PER_DAY
+from coordinator.extensions.retail.records import HOUR_S, STEP_S, Invoice, Item
+from coordinator.extensions.retail.tariffs import IMPORT_ITEMS
+from coordinator.extensions.retail.usage import Gap, Lack
 from coordinator.interval.conduct.meter_names import WITHDRAWN
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers

@@ -11,8 +11,8 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from coordinator.economy.supply.records import FOREVER_S, Item, Month
-from coordinator.economy.supply.tariffs import IMPORT_ITEMS, Component, VatRates
+from coordinator.extensions.retail.records import FOREVER_S, Item, Month
+from coordinator.extensions.retail.tariffs import IMPORT_ITEMS, Component, VatRates
 from gridaccord.billing.invoices.components import Terms, seconds_of, vat_in
 from gridaccord_base.grouping import grouped
 

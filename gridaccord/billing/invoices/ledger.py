@@ -21,10 +21,10 @@ from pathlib import Path
 import yaml
 
 from coordinator.consensus.header import decode_header
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.courses import Course, read_courses
-from coordinator.economy.supply.module import SKIP_NUMBERS, UsedNumbers
-from coordinator.economy.supply.records import DAY_S
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.courses import Course, read_courses
+from coordinator.extensions.retail.module import SKIP_NUMBERS, UsedNumbers
+from coordinator.extensions.retail.records import DAY_S
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.machine.approvals import NEEDS_APPROVAL
 from coordinator.ledger.machine.genesis import Genesis

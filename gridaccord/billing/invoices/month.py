@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from coordinator.economy.supply.books import COMMUNITY
-from coordinator.economy.supply.module import AT_ONCE, INVOICE_CUSTOMERS, INVOICE_MONTH, Chosen, end_of, new_run
-from coordinator.economy.supply.records import MONTH, Invoice, Month, Supply
-from coordinator.economy.supply.tariffs import Community
+from coordinator.extensions.retail.books import COMMUNITY
+from coordinator.extensions.retail.module import AT_ONCE, INVOICE_CUSTOMERS, INVOICE_MONTH, Chosen, end_of, new_run
+from coordinator.extensions.retail.records import MONTH, Invoice, Month, Supply
+from coordinator.extensions.retail.tariffs import Community
 from coordinator.ledger.machine.registry import CURRENT, committee
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.carried import doubts_of_carried_values

@@ -16,13 +16,13 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
-from coordinator.economy.supply.books import PRICES, Receivables, dated_key
-from coordinator.economy.supply.counting import REMEMBERED_MONTHS
-from coordinator.economy.supply.courses import WITHDRAWN, amendments_of, meter_of
-from coordinator.economy.supply.module import check_month, new_run
-from coordinator.economy.supply.pricing import Pricing
-from coordinator.economy.supply.records import DAY_S, FOREVER_S, Invoice, Month, Payment, months_of
-from coordinator.economy.supply.usage import MonthUsage, month_usage
+from coordinator.extensions.retail.books import PRICES, Receivables, dated_key
+from coordinator.extensions.retail.counting import REMEMBERED_MONTHS
+from coordinator.extensions.retail.courses import WITHDRAWN, amendments_of, meter_of
+from coordinator.extensions.retail.module import check_month, new_run
+from coordinator.extensions.retail.pricing import Pricing
+from coordinator.extensions.retail.records import DAY_S, FOREVER_S, Invoice, Month, Payment, months_of
+from coordinator.extensions.retail.usage import MonthUsage, month_usage
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.machine.meter_log import log_of

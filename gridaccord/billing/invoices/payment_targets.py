@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from coordinator.economy.supply.open_items import OpenItems, invoices_named_in, references_in
-from coordinator.economy.supply.records import DAY_S, PERIOD, BankOrder, Invoice, Payment, months_of
+from coordinator.extensions.retail.open_items import OpenItems, invoices_named_in, references_in
+from coordinator.extensions.retail.records import DAY_S, PERIOD, BankOrder, Invoice, Payment, months_of
 from gridaccord.billing.invoices.customers import PAYMENTS
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile

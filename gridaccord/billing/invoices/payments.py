@@ -9,9 +9,9 @@ from itertools import batched
 from operator import attrgetter
 from pathlib import Path
 
-from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
-from coordinator.economy.supply.open_items import invoices_named_in, references_in
-from coordinator.economy.supply.records import Payment
+from coordinator.extensions.retail.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
+from coordinator.extensions.retail.open_items import invoices_named_in, references_in
+from coordinator.extensions.retail.records import Payment
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import PAYMENTS, is_payment_name, read_addresses, read_payments
 from gridaccord.billing.invoices.gaps import local_text

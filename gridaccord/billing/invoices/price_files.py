@@ -11,9 +11,9 @@ from zoneinfo import ZoneInfo
 
 import numpy as np
 
-from coordinator.economy.supply.records import DAY_MINUTES, HOUR_S, PRICE_MAX, HourlyShares, Month
-from coordinator.economy.supply.tariffs import KWH_PER_MWH
-from coordinator.economy.terms import PPM, offset_at
+from coordinator.extensions.contracts.terms import PPM, offset_at
+from coordinator.extensions.retail.records import DAY_MINUTES, HOUR_S, PRICE_MAX, HourlyShares, Month
+from coordinator.extensions.retail.tariffs import KWH_PER_MWH
 from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.components import CLOCK, RateSettings
 from gridaccord.billing.invoices.price_units import file_unit

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
 
-from coordinator.economy.supply.records import PRICE_MAX
-from coordinator.economy.supply.tariffs import IMPORT_ITEMS, Component
+from coordinator.extensions.retail.records import PRICE_MAX
+from coordinator.extensions.retail.tariffs import IMPORT_ITEMS, Component
 from coordinator.market.offers import MICRO
 from gridaccord.inputs.series_files.units import PER_MWH
 from gridaccord_base.quantities import MONEY, QuantityError, read_quantity

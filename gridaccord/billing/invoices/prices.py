@@ -16,10 +16,11 @@ from pathlib import Path
 
 import numpy as np
 
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.codes import UNLIKELY_SALE
-from coordinator.economy.supply.counting import names_of
-from coordinator.economy.supply.module import (
+from coordinator.extensions.contracts.terms import PPM
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.codes import UNLIKELY_SALE
+from coordinator.extensions.retail.counting import names_of
+from coordinator.extensions.retail.module import (
     AT_ONCE,
     SET_COMMUNITY,
     SET_PRICES,
@@ -28,11 +29,11 @@ from coordinator.economy.supply.module import (
     Shares,
     check_period,
 )
-from coordinator.economy.supply.profiles import Calendar
-from coordinator.economy.supply.rates import charges_peak_twice
-from coordinator.economy.supply.records import STEP_S, Item, Month, Supply, months_of
-from coordinator.economy.supply.series import step_means
-from coordinator.economy.supply.tariffs import (
+from coordinator.extensions.retail.profiles import Calendar
+from coordinator.extensions.retail.rates import charges_peak_twice
+from coordinator.extensions.retail.records import STEP_S, Item, Month, Supply, months_of
+from coordinator.extensions.retail.series import step_means
+from coordinator.extensions.retail.tariffs import (
     KWH_PER_MWH,
     NO_PRICE,
     Community,
@@ -43,7 +44,6 @@ from coordinator.economy.supply.tariffs import (
     Tariff,
     Unit,
 )
-from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
 from coordinator.market.offers import MICRO

@@ -12,9 +12,9 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, model_validator
 
-from coordinator.economy.supply.records import FOREVER_S
-from coordinator.economy.supply.tariffs import LISTED_SALES_MAX, NAME_BYTES, ListedSale
-from coordinator.economy.terms import PPM
+from coordinator.extensions.contracts.terms import PPM
+from coordinator.extensions.retail.records import FOREVER_S
+from coordinator.extensions.retail.tariffs import LISTED_SALES_MAX, NAME_BYTES, ListedSale
 from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.components import Date, seconds_of, texts
 from gridaccord.billing.invoices.price_units import StatedPrice, converted

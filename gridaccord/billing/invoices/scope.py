@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coordinator.economy.supply.courses import meter_of
-from coordinator.economy.supply.module import new_run
-from coordinator.economy.supply.open_items import invoices_named_in
-from coordinator.economy.supply.records import Month
+from coordinator.extensions.retail.courses import meter_of
+from coordinator.extensions.retail.module import new_run
+from coordinator.extensions.retail.open_items import invoices_named_in
+from coordinator.extensions.retail.records import Month
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.payments import payment_subject

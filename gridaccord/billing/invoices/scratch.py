@@ -11,8 +11,8 @@ from itertools import groupby, takewhile
 from operator import itemgetter
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy.supply.books import PREFIX, RUN
-from coordinator.economy.supply.module import SUPPLY
+from coordinator.extensions.retail.books import PREFIX, RUN
+from coordinator.extensions.retail.module import SUPPLY
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.state_tree import StateTree

@@ -15,14 +15,15 @@ from zoneinfo import ZoneInfo
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from coordinator.economy.supply.records import (
+from coordinator.extensions.contracts.terms import Offset, offsets_of
+from coordinator.extensions.retail.records import (
     ID_BYTES,
     TEXT_BYTES,
     Item,
     Month,
     months_of,
 )
-from coordinator.economy.supply.tariffs import (
+from coordinator.extensions.retail.tariffs import (
     HOLIDAY,
     IMPORT_ITEMS,
     TARIFFS_MAX,
@@ -33,7 +34,6 @@ from coordinator.economy.supply.tariffs import (
     SharingKey,
     Tariff,
 )
-from coordinator.economy.terms import Offset, offsets_of
 from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.components import (
     FILE_KEYS,

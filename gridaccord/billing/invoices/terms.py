@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import batched
 
-from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.module import (
+from coordinator.extensions.retail.books import SupplyBooks
+from coordinator.extensions.retail.module import (
     AT_ONCE,
     SET_CONNECTIONS,
     Connections,
@@ -17,8 +17,8 @@ from coordinator.economy.supply.module import (
     market_contracts,
     needed_consent,
 )
-from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Supply, months_of
-from coordinator.economy.supply.tariffs import PriceList
+from coordinator.extensions.retail.records import FOREVER_S, Connection, Invoice, Supply, months_of
+from coordinator.extensions.retail.tariffs import PriceList
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
 from gridaccord.billing import codes

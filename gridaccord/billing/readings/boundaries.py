@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from coordinator.economy.supply.courses import UNKNOWN
-from coordinator.economy.supply.records import FOREVER_S, Month
+from coordinator.extensions.retail.courses import UNKNOWN
+from coordinator.extensions.retail.records import FOREVER_S, Month
 from coordinator.ledger.errors import Flaw
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.readings.importing import LeftOut

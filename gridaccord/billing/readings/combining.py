@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.economy.supply.courses import (
+from coordinator.extensions.retail.courses import (
     SUBSTITUTE_ENERGY,
     SUBSTITUTE_REGISTER,
     UNKNOWN,

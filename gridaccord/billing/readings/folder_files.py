@@ -11,7 +11,7 @@ from fnmatch import fnmatch
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from coordinator.economy.supply.courses import meter_of
+from coordinator.extensions.retail.courses import meter_of
 from gridaccord.billing import codes
 from gridaccord.billing.readings.naming import Naming, by_device, parts_by_device, with_sums
 from gridaccord.billing.readings.own_meters import MeterError

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import numpy as np
 
-from coordinator.economy.supply.books import AMENDMENT, SupplyBooks, dated_key
-from coordinator.economy.supply.courses import (
+from coordinator.extensions.retail.books import AMENDMENT, SupplyBooks, dated_key
+from coordinator.extensions.retail.courses import (
     AMENDMENT_S,
     UNKNOWN,
     WITHDRAWN,
@@ -30,8 +30,8 @@ from coordinator.economy.supply.courses import (
     recorded_course,
     with_marks,
 )
-from coordinator.economy.supply.profiles import STEPS_PER_DAY
-from coordinator.economy.supply.records import FOREVER_S
+from coordinator.extensions.retail.profiles import STEPS_PER_DAY
+from coordinator.extensions.retail.records import FOREVER_S
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Flaw, Rejected
 from coordinator.ledger.formats.codec import INT64_MAX

@@ -13,8 +13,8 @@ from typing import IO, Any, NamedTuple
 
 import numpy as np
 
-from coordinator.economy.supply.courses import meter_of
-from coordinator.economy.supply.records import DAY_S, FOREVER_S, HOUR_S, meter_of_part
+from coordinator.extensions.retail.courses import meter_of
+from coordinator.extensions.retail.records import DAY_S, FOREVER_S, HOUR_S, meter_of_part
 from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.files import replace_file

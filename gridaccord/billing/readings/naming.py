@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from coordinator.economy.supply.records import PARTS, part_device
+from coordinator.extensions.retail.records import PARTS, part_device
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from gridaccord.billing.readings.own_meters import MeterError
 from gridaccord.inputs.meter_files.codes import (

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Protocol
 
 from coordinator.consensus.signing import Signer
-from coordinator.economy.supply.courses import Amendment
-from coordinator.economy.supply.module import AMEND, AT_ONCE, Amendments
+from coordinator.extensions.retail.courses import Amendment
+from coordinator.extensions.retail.module import AMEND, AT_ONCE, Amendments
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch

@@ -11,9 +11,9 @@ from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.books import Receivables
-from coordinator.economy.supply.open_items import BOOKING_DAYS, OpenItems, references_in
-from coordinator.economy.supply.records import Invoice
+from coordinator.extensions.retail.books import Receivables
+from coordinator.extensions.retail.open_items import BOOKING_DAYS, OpenItems, references_in
+from coordinator.extensions.retail.records import Invoice
 from gridaccord.billing import codes
 from gridaccord.billing.documents.accounting import payments_table
 from gridaccord.billing.documents.content import WE_COLLECT, Content, is_collected

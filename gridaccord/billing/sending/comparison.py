@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from coordinator.economy.supply.module import SET_COMMUNITY
-from coordinator.economy.supply.open_items import NO_PERIOD
-from coordinator.economy.supply.records import Connection, Month
+from coordinator.extensions.retail.module import SET_COMMUNITY
+from coordinator.extensions.retail.open_items import NO_PERIOD
+from coordinator.extensions.retail.records import Connection, Month
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import Customers
 from gridaccord.billing.invoices.findings import are_terms_for_later

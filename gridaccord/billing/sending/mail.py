@@ -11,8 +11,8 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from pathlib import Path
 
-from coordinator.economy.supply.open_items import OpenItem, OpenItems
-from coordinator.economy.supply.records import Invoice
+from coordinator.extensions.retail.open_items import OpenItem, OpenItems
+from coordinator.extensions.retail.records import Invoice
 from gridaccord.billing.documents.accounting import local_day
 from gridaccord.billing.documents.content import is_collected, mandate_text
 from gridaccord.billing.documents.language import Language

@@ -12,8 +12,8 @@ from datetime import date, timedelta
 
 from holidays import financial_holidays
 
-from coordinator.economy.supply.open_items import NO_PERIOD, OpenItems, fits, references_in
-from coordinator.economy.supply.records import BankOrder, Payment
+from coordinator.extensions.retail.open_items import NO_PERIOD, OpenItems, fits, references_in
+from coordinator.extensions.retail.records import BankOrder, Payment
 from coordinator.market.offers import CENT_MICRO
 from gridaccord.billing.documents.outbox import Order
 

@@ -15,6 +15,16 @@ from rich.table import Table
 from rich.text import Text
 
 from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.extensions.treasury.balances import HUB_ACCOUNT
+from coordinator.extensions.treasury.bank import (
+    ALREADY_RECORDED,
+    BANK_PAYMENT,
+    GROUP_ACCOUNT,
+    ISSUER,
+    REFERENCE_BYTES_MAX,
+    BankPayment,
+    payment_key,
+)
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, RegionIntervals
 from coordinator.ledger.machine.accounts import QUORUM, asset_of
@@ -27,16 +37,6 @@ from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.mirror_files import check_not_replaced
-from coordinator.treasury.balances import HUB_ACCOUNT
-from coordinator.treasury.bank import (
-    ALREADY_RECORDED,
-    BANK_PAYMENT,
-    GROUP_ACCOUNT,
-    ISSUER,
-    REFERENCE_BYTES_MAX,
-    BankPayment,
-    payment_key,
-)
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.accounts.party import OwnFolder
 from gridaccord.cli.accounts.statement import Statement, read_statement, still_to_pay

@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from coordinator.economy.contracts.books import RegionContracts
+from coordinator.extensions.contracts.chain.books import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region_records import Position

@@ -17,8 +17,12 @@ from zoneinfo import available_timezones
 import typer
 from rich.table import Table
 
-from coordinator.economy.baseline import baseline_wh
-from coordinator.economy.claims import (
+from coordinator.escrow.ledger.registration import is_hub
+from coordinator.extensions.contracts.baseline import baseline_wh
+from coordinator.extensions.contracts.chain import END, Contract, End, RegionContracts, id_of, signer_for
+from coordinator.extensions.contracts.chain.beginning import needed_parties
+from coordinator.extensions.contracts.chain.grants import new_standing, sides_of
+from coordinator.extensions.contracts.claims import (
     Grant,
     Role,
     claims_of,
@@ -28,19 +32,15 @@ from coordinator.economy.claims import (
     seen_by_share,
     sold_ahead,
 )
-from coordinator.economy.contracts import END, Contract, End, RegionContracts, id_of, signer_for
-from coordinator.economy.contracts.beginning import needed_parties
-from coordinator.economy.contracts.grants import new_standing, sides_of
-from coordinator.economy.flows import Piece
-from coordinator.economy.formula import FormulaError
-from coordinator.economy.positions import covers_positions, for_positions_micro
-from coordinator.economy.prices import Prices, bus_prices
-from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
-from coordinator.economy.supply.module import SET_CONNECTIONS, Connections
-from coordinator.economy.supply.records import FOREVER_S, Supply
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM, RENT, Contracts, Terms, gross_of, month_of, payment
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.extensions.contracts.flows import Piece
+from coordinator.extensions.contracts.formula import FormulaError
+from coordinator.extensions.contracts.positions import covers_positions, for_positions_micro
+from coordinator.extensions.contracts.prices import Prices, bus_prices
+from coordinator.extensions.contracts.pseudonyms import NEW_PSEUDONYM, NewPseudonym
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import PPM, RENT, Contracts, Terms, gross_of, month_of, payment
+from coordinator.extensions.retail.module import SET_CONNECTIONS, Connections
+from coordinator.extensions.retail.records import FOREVER_S, Supply
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.chain.region import CONNECTION, RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from coordinator.economy.terms import PPM, Terms
+from coordinator.extensions.contracts.terms import PPM, Terms
 from coordinator.market.offers import MICRO
 from coordinator.settings.contract_file import runs_as_typed
 from gridaccord_base.text import printable

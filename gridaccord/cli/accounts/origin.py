@@ -9,8 +9,8 @@ from typing import Annotated
 
 import typer
 
-from coordinator.economy import matching
-from coordinator.economy.origin import Certificates
+from coordinator.extensions.contracts import matching
+from coordinator.extensions.contracts.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.home import Home

@@ -14,10 +14,10 @@ from typing import Annotated, Any
 import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy.remittances import REMIT, Remittance
 from coordinator.escrow.ledger.approving import payment_order
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.escrow.protocol.types import SettlementId
+from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.region import NAME as REGION_MODULE
 from coordinator.interval.chain.region.feeder_books import PARENT
 from coordinator.interval.statements.shipments import ADDRESS_BYTES_MAX, is_address

@@ -12,13 +12,7 @@ from sqlite3 import Connection
 from typing import Any
 
 from coordinator.consensus.header import decode_header
-from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.machine.approvals import Approved, Policy, approved_orders, policies
-from coordinator.ledger.machine.registry import present_name
-from coordinator.ledger.machine.suspense import Stray, StrayCause, open_entries
-from coordinator.ledger.storage.database import missing_history
-from coordinator.market.offers import CENT_MICRO
-from coordinator.treasury.balances import (
+from coordinator.extensions.treasury.balances import (
     CLOSING_EVENT,
     HUB_ACCOUNT,
     NOT_OWNERS,
@@ -27,7 +21,13 @@ from coordinator.treasury.balances import (
     direct_debts_micro,
     is_hub,
 )
-from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
+from coordinator.extensions.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.machine.approvals import Approved, Policy, approved_orders, policies
+from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.suspense import Stray, StrayCause, open_entries
+from coordinator.ledger.storage.database import missing_history
+from coordinator.market.offers import CENT_MICRO
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.orders import money_text, order_text, policy_text
 from gridaccord.ledgers.run_ledgers import ChainFile, stored_view

@@ -10,11 +10,11 @@ from google.protobuf.message import Message
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead.books import Derates, Instructions, Release
-from coordinator.economy.origin import Claim, Reissue, Transfer
-from coordinator.economy.remittances import Allowance, Remittance
 from coordinator.escrow.ledger import handlers as escrow
 from coordinator.escrow.ledger.chains import Fork
+from coordinator.extensions.contracts.origin import Claim, Reissue, Transfer
+from coordinator.extensions.contracts.remittances import Allowance, Remittance
+from coordinator.extensions.day_ahead.books import Derates, Instructions, Release
 from coordinator.interval.chain.region_records import Mandate
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers

@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead.books import DayAhead
+from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
 from coordinator.interval.chain.region.feeder_books import parent_of

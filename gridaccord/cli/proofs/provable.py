@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from coordinator.economy import origin
-from coordinator.economy.contracts import NAME as CONTRACTS
-from coordinator.economy.contracts import RegionContracts
+from coordinator.extensions.contracts import origin
+from coordinator.extensions.contracts.chain import NAME as CONTRACTS
+from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.chain.region import NAME as REGION
 from coordinator.interval.statements.schedules import Dispatch, Schedule, setpoints

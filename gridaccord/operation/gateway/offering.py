@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from coordinator.commitment.pricing.availability import Derate
-from coordinator.day_ahead.books import DERATES, RELEASE, Derates, Release
+from coordinator.extensions.day_ahead.books import DERATES, RELEASE, Derates, Release
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFERS
 from coordinator.interval.chain.region.charges import Reason, charges

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from coordinator.day_ahead.books import NAME as DAY_AHEAD
+from coordinator.extensions.day_ahead.books import NAME as DAY_AHEAD
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.roles import registered_identities
-from coordinator.economy.contracts import Contract, RegionContracts
-from coordinator.economy.origin import Certificates
+from coordinator.extensions.contracts.chain import Contract, RegionContracts
+from coordinator.extensions.contracts.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.schedules import Scheduled

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from coordinator.day_ahead.books import DayAhead, DayPlan
+from coordinator.extensions.day_ahead.books import DayAhead, DayPlan
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import PREFIX, SCHEDULE_KEY, SUSPENDED_KEY
 from coordinator.interval.chain.region_records import Parameters, Position

@@ -11,8 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.day_ahead import board
-from coordinator.day_ahead.board import Board
+from coordinator.extensions.day_ahead import board
+from coordinator.extensions.day_ahead.board import Board
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval

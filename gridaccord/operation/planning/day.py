@@ -13,11 +13,11 @@ from coordinator.commitment.model import Assets
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.commitment.programs.shares import stated_shares
 from coordinator.commitment.stage import Say
-from coordinator.day_ahead.books import DayAhead, DayPlan, Models, PlanPrices, names_of
-from coordinator.day_ahead.day_grids import DayGrids
-from coordinator.day_ahead.results import MARKET_INTERVALS_MAX
-from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
-from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.extensions.day_ahead.books import DayAhead, DayPlan, Models, PlanPrices, names_of
+from coordinator.extensions.day_ahead.day_grids import DayGrids
+from coordinator.extensions.day_ahead.results import MARKET_INTERVALS_MAX
+from coordinator.extensions.day_ahead.selling import offers_to_register, only_registered, with_registered
+from coordinator.extensions.day_ahead.talking import Outcome, talk
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND

@@ -13,7 +13,7 @@ from pathlib import Path
 from coordinator.commitment.model import MILLION, Assets, Output
 from coordinator.commitment.rehearsal import step_table
 from coordinator.commitment.stage import Say
-from coordinator.day_ahead.books import DayAhead, FeederDay, Models, names_of
+from coordinator.extensions.day_ahead.books import DayAhead, FeederDay, Models, names_of
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import Parent
 from coordinator.interval.party.region_party import RegionKnowledge

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from coordinator.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.ledger.storage.files import checksum, replace_file
 from gridaccord_base.diagnostics import Diagnostic, records, restored
 from gridaccord_base.json_text import json_text

@@ -12,10 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.day_ahead import board, books
-from coordinator.day_ahead.board import Board
-from coordinator.day_ahead.books import DayAhead, DayPlan
-from coordinator.day_ahead.talking import Outcome
+from coordinator.extensions.day_ahead import board, books
+from coordinator.extensions.day_ahead.board import Board
+from coordinator.extensions.day_ahead.books import DayAhead, DayPlan
+from coordinator.extensions.day_ahead.talking import Outcome
 from coordinator.interval.chain import hub_books, region_grids
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_outages import BREAKER_KEY

@@ -13,10 +13,10 @@ from dataclasses import replace
 from functools import cached_property
 
 from coordinator.commitment.stage import Say, quiet
-from coordinator.day_ahead import board, books
-from coordinator.day_ahead.books import DayAhead, DayPlan
-from coordinator.day_ahead.results import binding_sales
-from coordinator.day_ahead.talking import Outcome
+from coordinator.extensions.day_ahead import board, books
+from coordinator.extensions.day_ahead.books import DayAhead, DayPlan
+from coordinator.extensions.day_ahead.results import binding_sales
+from coordinator.extensions.day_ahead.talking import Outcome
 from coordinator.interval.chain import region_grids
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals

@@ -13,9 +13,9 @@ from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets, Plan, Unit
 from coordinator.commitment.stage import Say
-from coordinator.day_ahead.books import DayAhead, DayPlan, Instruction, Models, names_of
-from coordinator.day_ahead.selling import with_registered
-from coordinator.day_ahead.talking import Outcome
+from coordinator.extensions.day_ahead.books import DayAhead, DayPlan, Instruction, Models, names_of
+from coordinator.extensions.day_ahead.selling import with_registered
+from coordinator.extensions.day_ahead.talking import Outcome
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.day_ahead_calls import Talk
 from gridaccord.operation.planning.course import Course

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from coordinator.commitment.model import Assets, Output, Powers, Store, Unit
-from coordinator.day_ahead.books import Models
+from coordinator.extensions.day_ahead.books import Models
 from coordinator.interval.party.changed_grid import changed_grid, lines_of
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import BranchChange, GridChange

@@ -7,7 +7,7 @@ from statistics import median_low
 
 from coordinator.commitment.model import Assets
 from coordinator.commitment.pricing.last_resort import missed_intervals
-from coordinator.day_ahead.stand_ins import Trade
+from coordinator.extensions.day_ahead.stand_ins import Trade
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS

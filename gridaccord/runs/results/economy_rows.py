@@ -12,11 +12,11 @@ from coordinator.commitment.costs import as_operated, store_costs_micro_per_h, s
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Output, Store
 from coordinator.commitment.pricing.result import Priced
-from coordinator.day_ahead.books import DayPlan, SettledLine
-from coordinator.day_ahead.history import PlannedDay
-from coordinator.economy.baseline import baseline_wh
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.origin import Certificates
+from coordinator.extensions.contracts.baseline import baseline_wh
+from coordinator.extensions.contracts.chain import RegionContracts
+from coordinator.extensions.contracts.origin import Certificates
+from coordinator.extensions.day_ahead.books import DayPlan, SettledLine
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval

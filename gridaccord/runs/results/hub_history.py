@@ -14,10 +14,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from coordinator.day_ahead.results import RESULT, Result
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.extensions.day_ahead.results import RESULT, Result
+from coordinator.extensions.treasury.bank import BANK_PAYMENT
 from coordinator.format2.coupling import Couplings, nonce_topology
 from coordinator.interval.chain.before_v10.pools import is_current
 from coordinator.interval.chain.exchange_before_v10 import EXCHANGE_EVENT, AmountsDue
@@ -57,7 +58,6 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
-from coordinator.treasury.bank import BANK_PAYMENT
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, kept_blocks, read_blocks, replay

@@ -12,17 +12,25 @@ from math import ceil
 from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.day_ahead.books import FITTED_EVENT, SETTLED_EVENT, SHARES_EVENT, Settled, SettledLine, SidePayment
-from coordinator.day_ahead.history import DayAheadHistory
-from coordinator.day_ahead.settling import reserve_charges
-from coordinator.day_ahead.uplift import with_transfers
-from coordinator.economy import origin
-from coordinator.economy.origin import Certificates
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
 from coordinator.escrow.protocol.types import Event as EscrowEvent
 from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.extensions.contracts import origin
+from coordinator.extensions.contracts.origin import Certificates
+from coordinator.extensions.day_ahead.books import (
+    FITTED_EVENT,
+    SETTLED_EVENT,
+    SHARES_EVENT,
+    Settled,
+    SettledLine,
+    SidePayment,
+)
+from coordinator.extensions.day_ahead.history import DayAheadHistory
+from coordinator.extensions.day_ahead.settling import reserve_charges
+from coordinator.extensions.day_ahead.uplift import with_transfers
+from coordinator.extensions.treasury.surplus import SURPLUS_EVENT, PaidOut
 from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, LOSS_REFUND_EVENT, OFFER_KEY, ROOM_EVENT
@@ -61,7 +69,6 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import first_height, snapshot_height
 from coordinator.node.setup.modules import MODULES
-from coordinator.treasury.surplus import SURPLUS_EVENT, PaidOut
 from gridaccord.ledgers.feeder_gaps import FeederGaps
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.ledgers.run_ledgers import ChainFile, read_view

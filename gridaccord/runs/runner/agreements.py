@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
 from actors.fleet.plan import LOAD
-from coordinator.economy.baseline import DAY_S
-from coordinator.economy.templates import TEMPLATES
+from coordinator.extensions.contracts.baseline import DAY_S
+from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.settings.contract_file import ContractTerms

@@ -12,9 +12,9 @@ from pathlib import Path
 from actors.fleet.plan import BATTERY, LOAD, drawn
 from actors.fleet.roles import HOUSEHOLD, Identity
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.day_ahead.books import NAME as DAY_AHEAD
-from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
+from coordinator.extensions.contracts.terms import RENT
+from coordinator.extensions.day_ahead.books import NAME as DAY_AHEAD
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS, LAST_GATE
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.interval.party.patience import HUB_SILENCE

@@ -13,7 +13,7 @@ from itertools import chain, pairwise
 from actors.fleet.day_offers import DayOffers
 from actors.fleet.plan import Target
 from coordinator.commitment.stage import Say, quiet
-from coordinator.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.node.setup.pauses import return_free_pages
 from coordinator.runtime import runtime

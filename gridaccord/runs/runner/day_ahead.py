@@ -11,7 +11,7 @@ from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.commitment.stage import Planned, Say, quiet
 from coordinator.commitment.whole_day import Stage
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead.books import PLAN, DayPlan
+from coordinator.extensions.day_ahead.books import PLAN, DayPlan
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.storage.files import replace_file

@@ -17,7 +17,7 @@ from actors.regions.feeder_mail import Letters
 from actors.regions.part import Part
 from actors.regions.region_gateway import RegionGateway, RegionInterval
 from coordinator.commitment.pricing.availability import Derate
-from coordinator.day_ahead.books import DayPlan, Instruction
+from coordinator.extensions.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.grids import GridChange

@@ -16,7 +16,7 @@ from actors.fleet.plan import Course, Target
 from coordinator.commitment.model import Unit
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.stage import Say
-from coordinator.day_ahead.books import Instruction
+from coordinator.extensions.day_ahead.books import Instruction
 from coordinator.interval.connections.ratings import unit_ratings_w
 from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.schedules import Curve

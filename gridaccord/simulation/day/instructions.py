@@ -7,7 +7,7 @@ from itertools import groupby
 
 from coordinator.commitment.costs import as_operated, cost_micro_per_h
 from coordinator.commitment.model import Directive, Output, Unit, UnitPlan
-from coordinator.day_ahead.books import Instruction
+from coordinator.extensions.day_ahead.books import Instruction
 from coordinator.interval.statements.topics import Interval
 from gridaccord.simulation.day.operating import RunningUnit
 

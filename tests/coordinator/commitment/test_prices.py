@@ -17,7 +17,7 @@ from coordinator.commitment.pricing.settlement import payments, worth_of_part
 from coordinator.commitment.pricing.step import Solution
 from coordinator.commitment.reserves import Holder, Requirement, Reserves
 from coordinator.commitment.turn import MessageError
-from coordinator.day_ahead.reserve_charges import ReserveCharges
+from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from tests.coordinator.commitment import test_stage

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.storage.store import Finalized
 from coordinator.ledger.verification.proofs import EventProof
-from coordinator.treasury.module import TREASURY
 from tests.coordinator.escrow.test_escrow_ledger import EscrowChain
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
 

@@ -6,11 +6,12 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from coordinator.economy.contracts import CONTRACTS
-from coordinator.economy.origin import ORIGIN
-from coordinator.economy.terms import Contracts, Terms
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import Closed, Decided, Opened, Receipt
+from coordinator.extensions.contracts.chain import CONTRACTS
+from coordinator.extensions.contracts.origin import ORIGIN
+from coordinator.extensions.contracts.terms import Contracts, Terms
+from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, OUTAGE
@@ -35,7 +36,6 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.node.between.signature_exchange import Author
 from coordinator.node.setup.interval_files import files_digest
-from coordinator.treasury.module import TREASURY
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.escrow.test_escrow_ledger import proofs_in
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, QUORUM, IntervalChain, Request

@@ -2,13 +2,13 @@
 
 import pytest
 
-from coordinator.economy.pseudonyms import NewPseudonym, change_pseudonym
+from coordinator.extensions.contracts.pseudonyms import NewPseudonym, change_pseudonym
 from coordinator.interval.chain.region import CONNECTION, MANDATE
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Resource
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import reading_context
-from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.extensions.contracts.economy_support import Region
 from tests.coordinator.interval.test_interval_region import FIRST, SECOND, UNIT, books, state
 from tests.coordinator.interval.test_scores import convict
 from tests.coordinator.interval.test_sealing import opened, seal, sealing_region, submit

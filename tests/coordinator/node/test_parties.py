@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.economy.contracts import RegionContracts, id_of
-from coordinator.economy.terms import Contracts, Terms
+from coordinator.extensions.contracts.chain import RegionContracts, id_of
+from coordinator.extensions.contracts.terms import Contracts, Terms
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.ledger.errors import InvalidProof
@@ -15,7 +15,7 @@ from coordinator.ledger.verification.proof_file import decode_proof_file
 from coordinator.node.parties import excerpts
 from coordinator.node.parties.requests import Page, authenticate, sign_request
 from coordinator.node.setup.errors import PeerRefused
-from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
+from tests.coordinator.extensions.contracts.economy_support import HOUR_S, Region, hour
 
 FEE = Terms("fee", "bob", "carol", ("load",), HOUR_S, 2**31, "7")
 OTHER = Terms("not for bob", "carol", "alice", ("unit",), HOUR_S, 2**31, "9")

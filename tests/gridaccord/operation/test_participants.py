@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.templates import TEMPLATES
+from coordinator.extensions.contracts.chain import RegionContracts
+from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.storage.keys import create_key
 from coordinator.node.network.client import Client

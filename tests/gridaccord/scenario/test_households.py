@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from actors.fleet.production import unlimited_price
-from coordinator.economy.terms import Terms
+from coordinator.extensions.contracts.terms import Terms
 from gridaccord.runs.runner.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.market import ScenarioMarket, market_of

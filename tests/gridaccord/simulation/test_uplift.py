@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.day_ahead.books import PlanRules
+from coordinator.extensions.day_ahead.books import PlanRules
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from tests.gridaccord.markets.support.markets import hourly, market_of
 from tests.gridaccord.runs.runner.support import events, of_kind

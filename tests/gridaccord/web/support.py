@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from coordinator.economy.terms import Terms
+from coordinator.extensions.contracts.terms import Terms
 from coordinator.interval.conduct.suspects import Suspect, Suspects
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.column import Column, sign_column
@@ -24,7 +24,7 @@ from gridaccord.cli.web import opened_server
 from gridaccord.operation.gateway.store import STORE_FILE
 from gridaccord.operation.gateway.store import Store as GatewayStore
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.economy.economy_support import MODULES, Region, hour
+from tests.coordinator.extensions.contracts.economy_support import MODULES, Region, hour
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.ledger.support import VALIDATORS, Chain, change, seed_of
 

@@ -15,9 +15,9 @@ import pytest
 
 from benchmarks.cluster import Cluster
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy import consent
-from coordinator.economy.consent import Act, Consents, Fetch, Grant, Holder, Revoke
-from coordinator.economy.supply.records import DAY_S, FOREVER_S
+from coordinator.extensions.retail import consent
+from coordinator.extensions.retail.consent import Act, Consents, Fetch, Grant, Holder, Revoke
+from coordinator.extensions.retail.records import DAY_S, FOREVER_S
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import Device
 from coordinator.node.parties.requests import Page

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.economy.supply.records import Day, Item
+from coordinator.extensions.retail.records import Day, Item
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.verification.proof_file import Range
 from gridaccord.billing.documents.chart import HEIGHT, chart_of

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.economy.templates import TEMPLATES
+from coordinator.extensions.contracts.templates import TEMPLATES
 from gridaccord.ledgers import verify
 from gridaccord.web import customers
 from tests.gridaccord.billing.invoices.priced import JANUARY, hours, only_invoice, table, write_folder

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from coordinator.economy.supply.records import Payment
+from coordinator.extensions.retail.records import Payment
 from coordinator.ledger.formats.codec import Int64, Record
 from tools.generate_layouts import SCRIPT, layout_of, renewed
 

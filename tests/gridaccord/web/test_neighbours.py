@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from coordinator.economy.templates import TEMPLATES
+from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.ledger.machine.agreements import Accepted, proposals
 from coordinator.settings.contract_file import ContractTerms
@@ -26,7 +26,7 @@ from gridaccord.ledgers.run_ledgers import chain_file
 from gridaccord.web.customers import OneReading, Readings
 from gridaccord.web.tariffs import FORMULAS
 from protos.gridaccord.v1 import service_pb2 as pb
-from tests.coordinator.economy.supply.town import START_S, Town, sale
+from tests.coordinator.extensions.retail.town import START_S, Town, sale
 from tests.coordinator.ledger.support import seed_of
 from tests.gridaccord.billing.invoices.support import edit, invoice, totals
 from tests.gridaccord.support import gridaccord

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from benchmarks.cluster import Cluster
-from coordinator.economy.contracts import RegionContracts
+from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from gridaccord.ledgers import verify
 from gridaccord.runs.results.tables import FOLDER, read_tables

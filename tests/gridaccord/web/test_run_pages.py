@@ -17,7 +17,7 @@ from coordinator.interval.statements.topics import ALONE, Step, Topic
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from gridaccord.web.funds import Funds
 from gridaccord.web.ledgers import Folder
-from tests.coordinator.economy.economy_support import hour
+from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.docs.pages import ROOT
 from tests.gridaccord.runs.runner.support import run, scenario_file
 from tests.gridaccord.support import gridaccord

@@ -11,8 +11,8 @@ from nacl.bindings import crypto_core_ed25519_add
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.economy.contracts import Contract
-from coordinator.economy.terms import Terms
+from coordinator.extensions.contracts.chain import Contract
+from coordinator.extensions.contracts.terms import Terms
 from coordinator.interval.chain.region_records import Parameters, Position
 from coordinator.interval.statements.schedules import Dispatch, Setpoint
 from coordinator.interval.statements.topics import Interval

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.economy.contracts.books import id_of
+from coordinator.extensions.contracts.chain.books import id_of
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.transaction import sign_unique
 from coordinator.ledger.machine.accounts import balance
@@ -23,11 +23,11 @@ from coordinator.ledger.storage.store import Store
 from gridaccord.cli.proofs.provable import KINDS, prove_from
 from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.extensions.treasury.support import EUR, stored, with_treasury
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
 from tests.coordinator.ledger.support import Chain
 from tests.coordinator.ledger.test_order_keys import keyed
-from tests.coordinator.treasury.support import EUR, stored, with_treasury
 from tests.gridaccord.markets.support.feeders import controlled_lane
 from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
 from tests.gridaccord.support import gridaccord

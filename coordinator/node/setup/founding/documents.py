@@ -17,8 +17,8 @@ from pydantic import Field
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
+from coordinator.extensions.day_ahead.module import DAY_AHEAD
 from coordinator.interval.chain.region.books import IN_TREE
 from coordinator.interval.chain.region.books import NAME as REGION
 from coordinator.interval.chain.region.feeder_books import PARENT

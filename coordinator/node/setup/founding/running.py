@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from coordinator.day_ahead import board
 from coordinator.escrow.ledger.books import REGION
 from coordinator.escrow.ledger.registration import is_hub
+from coordinator.extensions.day_ahead import board
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis

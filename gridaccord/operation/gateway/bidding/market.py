@@ -13,8 +13,8 @@ from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.commitment.pricing import result
 from coordinator.commitment.pricing.awards import Award
-from coordinator.day_ahead.books import MODEL_KEY, PLAN_KEY, DayAhead, DayPlan, Models
-from coordinator.day_ahead.reserve import declared_w, held_awards
+from coordinator.extensions.day_ahead.books import MODEL_KEY, PLAN_KEY, DayAhead, DayPlan, Models
+from coordinator.extensions.day_ahead.reserve import declared_w, held_awards
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval

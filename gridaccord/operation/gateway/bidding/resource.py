@@ -12,7 +12,7 @@ from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.model import NO_LIMIT_W, Output
 from coordinator.commitment.pricing.availability import Derate, derated_w
-from coordinator.day_ahead.books import Models
+from coordinator.extensions.day_ahead.books import Models
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval

@@ -15,7 +15,7 @@ from actors.fleet.production import stored_price
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import USUAL_RULES, needed_power_w, offer_from_target, with_callable_reserve
 from coordinator.commitment.model import SECONDS_PER_HOUR
-from coordinator.day_ahead.books import Models
+from coordinator.extensions.day_ahead.books import Models
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS

@@ -18,10 +18,10 @@ from math import ceil
 from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
 from typing import NamedTuple
 
-from coordinator.economy.claims import Role
-from coordinator.economy.contracts import RegionContracts, id_of
-from coordinator.economy.contracts.grants import grants_of
-from coordinator.economy.terms import RENT, Terms
+from coordinator.extensions.contracts.chain import RegionContracts, id_of
+from coordinator.extensions.contracts.chain.grants import grants_of
+from coordinator.extensions.contracts.claims import Role
+from coordinator.extensions.contracts.terms import RENT, Terms
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval

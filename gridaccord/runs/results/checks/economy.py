@@ -9,12 +9,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.contracts.grants import has_sales
-from coordinator.economy.origin import Certificates, Claim, Reissue, Transfer
-from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import Leg
+from coordinator.extensions.contracts.chain import RegionContracts
+from coordinator.extensions.contracts.chain.grants import has_sales
+from coordinator.extensions.contracts.origin import Certificates, Claim, Reissue, Transfer
+from coordinator.extensions.contracts.terms import RENT
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.sites import Site

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fractions import Fraction
 from math import prod
 
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.contracts.grants import grants_of
-from coordinator.economy.granting import Claim, Flow
+from coordinator.extensions.contracts.chain import RegionContracts
+from coordinator.extensions.contracts.chain.grants import grants_of
+from coordinator.extensions.contracts.granting import Claim, Flow
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.contract_rules import Settled

@@ -10,9 +10,11 @@ from collections import Counter
 from collections.abc import Mapping
 from functools import cached_property
 
-from coordinator.day_ahead.results import Result
 from coordinator.escrow.protocol.renetting import collateral_owner
 from coordinator.escrow.protocol.types import HUB, NEUTRAL, Leg, Outcome
+from coordinator.extensions.day_ahead.results import Result
+from coordinator.extensions.treasury.balances import HUB_ACCOUNT
+from coordinator.extensions.treasury.bank import recorded_payments
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.suspension import open_micro
@@ -22,8 +24,6 @@ from coordinator.ledger.formats.records import ESCROW, Escrow
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
-from coordinator.treasury.balances import HUB_ACCOUNT
-from coordinator.treasury.bank import recorded_payments
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
 from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_before_v5, transfers_for_positions
 from gridaccord.runs.results.checks.declarations import RegionSheetChecks

@@ -8,7 +8,7 @@ from dataclasses import replace
 from fractions import Fraction
 from itertools import filterfalse
 
-from coordinator.economy.origin import Certificates
+from coordinator.extensions.contracts.origin import Certificates
 from coordinator.interval.chain.before_v10.matching import Stake
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges

@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator, Mapping
 from fractions import Fraction
 
 from coordinator.commitment.pricing.sharing import planned_uplift_micro
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import feeder_mail

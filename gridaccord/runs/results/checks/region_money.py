@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from fractions import Fraction
 from math import floor
 
+from coordinator.extensions.treasury.surplus import PaidOut
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.demand import stated_demand_wh
@@ -15,7 +16,6 @@ from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.schedules import Schedule, ScheduledLosses
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
-from coordinator.treasury.surplus import PaidOut
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.checks.bill_rules import credit_micro
 from gridaccord.runs.results.checks.contract_rules import settled_intervals

@@ -10,8 +10,8 @@ import numpy as np
 
 from coordinator.commitment.pricing.settlement import feeder_room_costs
 from coordinator.commitment.pricing.sold_power import SoldPower
-from coordinator.day_ahead.books import DayPlan
-from coordinator.day_ahead.shares import awarded_shares
+from coordinator.extensions.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.shares import awarded_shares
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import TIE

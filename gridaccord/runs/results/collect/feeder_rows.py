@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from actors.fleet.production import per_mwh
-from coordinator.economy.contracts import RegionContracts
+from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import Voltages

@@ -9,8 +9,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-from coordinator.economy.terms import Contracts, Terms
 from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.extensions.contracts.terms import Contracts, Terms
+from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_accounts import mismatch_micro
@@ -30,8 +31,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.state import LISTENER_FAILED
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import BlockContext, Context, Records
-from coordinator.treasury.module import TREASURY
-from tests.coordinator.economy.economy_support import MODULES, hour
+from tests.coordinator.extensions.contracts.economy_support import MODULES, hour
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_hub import NAMES, Net
 from tests.coordinator.ledger.support import MILLION, VALIDATORS

@@ -4,6 +4,7 @@ from itertools import permutations
 
 import pytest
 
+from coordinator.extensions.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from coordinator.interval.chain.region import parent_bills
 from coordinator.interval.chain.region.books import Paid
 from coordinator.interval.chain.region.charges import Reason, charges, share
@@ -13,9 +14,8 @@ from coordinator.interval.chain.region.recovery import RECOVERED_EVENT
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.shipments import BATCH_MAX
 from coordinator.interval.statements.topics import Step, Topic
-from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.economy.economy_support import hour
+from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import COLLATERAL, Chains
 
 

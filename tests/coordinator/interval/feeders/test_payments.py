@@ -5,9 +5,9 @@ from collections import Counter
 
 import pytest
 
-from coordinator.economy.origin import CLAIM, Claim
-from coordinator.economy.remittances import ALLOW, REMIT, Allowance, Remittance
-from coordinator.economy.terms import Terms
+from coordinator.extensions.contracts.origin import CLAIM, Claim
+from coordinator.extensions.contracts.remittances import ALLOW, REMIT, Allowance, Remittance
+from coordinator.extensions.contracts.terms import Terms
 from coordinator.interval.chain.hub_shipments import channel, unnetted_micro
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.feeder_accounts import MISMATCH_EVENT, stray_micro
@@ -19,7 +19,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Cause, Route, Shipment
 from coordinator.ledger.machine.suspense import SUSPENSE
 from coordinator.node.api.feeder_alerts import feeder_alerts
-from tests.coordinator.economy.economy_support import hour
+from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import COLLATERAL, Chains
 from tests.coordinator.interval.suspension.valley import signal
 

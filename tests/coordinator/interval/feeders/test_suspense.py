@@ -15,9 +15,9 @@ from coordinator.ledger.machine.suspense import SUSPENSE, StrayCause, open_entri
 from coordinator.node.api.feeder_alerts import feeder_alerts
 from gridaccord.cli.accounts.statement import _in_suspense
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.extensions.treasury.support import signal
 from tests.coordinator.interval.feeders.chains import PARENTS, Chains
 from tests.coordinator.interval.feeders.test_payments import ADDRESSES, OWNERS, remit
-from tests.coordinator.treasury.support import signal
 
 AMOUNT = 700_000
 

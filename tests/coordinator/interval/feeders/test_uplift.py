@@ -7,7 +7,7 @@ from coordinator.interval.chain.region.feeder_books import feeder_mail, parent_m
 from coordinator.interval.chain.region.feeder_uplift import expect_uplift, open_claims, state_uplift
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.ledger.formats.codec import INT64_MAX
-from tests.coordinator.economy.economy_support import hour
+from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import Chains
 from tests.coordinator.interval.feeders.test_market_money import lines
 

@@ -13,9 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
-from coordinator.economy.contracts import CONTRACTS
-from coordinator.economy.origin import ORIGIN
 from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.extensions.contracts.chain import CONTRACTS
+from coordinator.extensions.contracts.origin import ORIGIN
+from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_debts import debts_micro
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, RegionIntervals
@@ -34,7 +35,6 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.market.offers import Step as OfferStep
 from coordinator.market.tree.layout import TOP
-from coordinator.treasury.module import TREASURY
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, IntervalChain
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.tree.support import OPENS_S, TreeNet

@@ -27,7 +27,7 @@ from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
 from coordinator.node.transactions.mempool import Mempool
 from protos.gridaccord.v1 import ledger_pb2
-from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.extensions.contracts.economy_support import Region
 from tests.coordinator.interval.test_interval_region import FIRST, region, scheduled_region
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.coordinator.node.between.test_following import Hub

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.economy.remittances import REMIT, Remittance
 from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import letters
 from coordinator.interval.chain.region.feeder_books import parent_mail

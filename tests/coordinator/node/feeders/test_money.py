@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.economy.remittances import REMIT, Remittance
+from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.region.feeder_accounts import mismatch_micro
 from coordinator.interval.chain.region.feeder_books import PARENT_ACCOUNT
 from coordinator.ledger.machine import accounts

@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.economy.remittances import REMIT, Remittance
+from coordinator.extensions.contracts.remittances import REMIT, Remittance
+from coordinator.extensions.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
+from coordinator.extensions.treasury.judgements import TRANSACTIONS, Approval
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.storage.keys import load_key
@@ -15,8 +17,6 @@ from coordinator.node.api import own_gateway
 from coordinator.node.chain.mirror_copy import MARKET_TRAFFIC
 from coordinator.node.parties.requests import Page, sign_request
 from coordinator.node.setup.errors import CallFailed
-from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
-from coordinator.treasury.judgements import TRANSACTIONS, Approval
 from gridaccord.ledgers.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from coordinator.economy.supply.books import SupplyBooks
+from coordinator.extensions.retail.books import SupplyBooks
 from gridaccord.billing.invoices.ledger import ledger_path, supplier_of
 from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.gridaccord.support import gridaccord

@@ -4,7 +4,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from coordinator.economy.supply.records import Item
+from coordinator.extensions.retail.records import Item
 from gridaccord import GridAccordError, invoice
 from gridaccord.billing.invoices.customers import read_customers, read_payments
 from gridaccord.billing.invoices.tariffs import read_tariffs

@@ -15,7 +15,7 @@ from random import Random
 import pytest
 
 from benchmarks.street import Street
-from coordinator.economy.supply.usage import MonthUsage, month_usage
+from coordinator.extensions.retail.usage import MonthUsage, month_usage
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.chain import invoicing

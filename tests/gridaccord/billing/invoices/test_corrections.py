@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from coordinator.consensus.signing import VoteKind
-from coordinator.economy.supply.courses import amendments_of
+from coordinator.extensions.retail.courses import amendments_of
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.sign_guard import SignGuard, Vote
 from coordinator.node.setup.home import Home

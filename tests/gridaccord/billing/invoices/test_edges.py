@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from coordinator.economy.supply.tariffs import ListedSale
+from coordinator.extensions.retail.tariffs import ListedSale
 from gridaccord.billing.invoices.sales import SaleSettings
 from tests.gridaccord.billing.invoices.priced import hours, table
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, books_of, edit, invoice, totals

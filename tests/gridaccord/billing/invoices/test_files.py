@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from benchmarks.street import TARIFFS
-from coordinator.economy.supply.profiles import Calendar
-from coordinator.economy.supply.rates import by_clock
-from coordinator.economy.supply.records import FOREVER_S
-from coordinator.economy.supply.tariffs import Rate
+from coordinator.extensions.retail.profiles import Calendar
+from coordinator.extensions.retail.rates import by_clock
+from coordinator.extensions.retail.records import FOREVER_S
+from coordinator.extensions.retail.tariffs import Rate
 from gridaccord.billing.invoices.customers import read_customers, read_payments
 from gridaccord.billing.invoices.price_files import read_shares
 from gridaccord.billing.invoices.tariffs import read_tariffs

@@ -5,7 +5,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from coordinator.economy.supply.tariffs import Tariff
+from coordinator.extensions.retail.tariffs import Tariff
 from gridaccord.billing.invoices.components import seconds_of, vat_rates
 from gridaccord.billing.invoices.kept import merged_components, merged_vat
 from gridaccord.billing.invoices.tariffs import TariffFile

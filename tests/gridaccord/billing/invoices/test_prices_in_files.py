@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from coordinator.economy.supply.series import step_means
-from coordinator.economy.supply.tariffs import NO_PRICE
+from coordinator.extensions.retail.series import step_means
+from coordinator.extensions.retail.tariffs import NO_PRICE
 from gridaccord.billing.invoices.components import RateSettings
 from gridaccord.billing.invoices.price_files import read_prices
 from gridaccord.billing.invoices.tariffs import read_tariffs

@@ -12,8 +12,8 @@ from random import Random
 
 import pytest
 
-from coordinator.economy.granting import EXPORT, IMPORT, Claim, grant
-from tests.coordinator.economy import exact_sales
+from coordinator.extensions.contracts.granting import EXPORT, IMPORT, Claim, grant
+from tests.coordinator.extensions.contracts import exact_sales
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

@@ -5,7 +5,7 @@ import pytest
 from coordinator.ledger.machine.agreements import proposals
 from coordinator.ledger.machine.approvals import APPROVERS, ORDER
 from gridaccord.billing.invoices import terms
-from tests.coordinator.treasury.test_approvers import PEOPLE, approve, listed, new_key, send
+from tests.coordinator.extensions.treasury.test_approvers import PEOPLE, approve, listed, new_key, send
 from tests.gridaccord.billing.invoices.support import totals
 from tests.gridaccord.web import test_neighbours
 

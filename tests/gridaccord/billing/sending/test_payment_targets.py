@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from coordinator.economy.supply import module
-from coordinator.economy.supply.books import Receivables, invoice_key
-from coordinator.economy.supply.records import FOREVER_S, BankOrder, Connection, Part, Payment, Supply
+from coordinator.extensions.retail import module
+from coordinator.extensions.retail.books import Receivables, invoice_key
+from coordinator.extensions.retail.records import FOREVER_S, BankOrder, Connection, Part, Payment, Supply
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.versions import NEWEST_VERSION

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.economy.supply.open_items import OpenItems
-from coordinator.economy.supply.records import DAY_S, BankOrder, Invoice, Part, Payment
+from coordinator.extensions.retail.open_items import OpenItems
+from coordinator.extensions.retail.records import DAY_S, BankOrder, Invoice, Part, Payment
 from coordinator.market.offers import MICRO
 
 PAID_S = 200 * DAY_S

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from coordinator.economy.supply import module
-from coordinator.economy.supply.books import PREFIX, RUN
-from coordinator.economy.supply.pricing import Quantity, Usage
-from coordinator.economy.supply.records import DAY_S, FOREVER_S, Connection, Day, Item, Payment, Supply
+from coordinator.extensions.retail import module
+from coordinator.extensions.retail.books import PREFIX, RUN
+from coordinator.extensions.retail.pricing import Quantity, Usage
+from coordinator.extensions.retail.records import DAY_S, FOREVER_S, Connection, Day, Item, Payment, Supply
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.view import Context, Records, View

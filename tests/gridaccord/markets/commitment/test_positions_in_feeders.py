@@ -8,7 +8,7 @@ from pandas.testing import assert_frame_equal
 from coordinator.commitment.model import CommitmentError, Output
 from coordinator.commitment.pricing.certificate import check_region
 from coordinator.commitment.pricing.result import Bid
-from coordinator.day_ahead.reserve_charges import ReserveCharges
+from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.runs.runner.day_ahead import plans_on_chains
 from gridaccord.scenario.market import market_of as scenario_market

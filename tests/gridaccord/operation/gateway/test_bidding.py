@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock, MagicMock
 import numpy as np
 import pytest
 
-from coordinator.day_ahead.books import (
+from coordinator.extensions.day_ahead.books import (
     DERATES,
     RULES_KEY,
     DayAhead,
@@ -23,8 +23,8 @@ from coordinator.day_ahead.books import (
     PlanPrices,
     PlanRules,
 )
-from coordinator.day_ahead.calls import note_standby, standby_prices
-from coordinator.day_ahead.uplift import day_lines
+from coordinator.extensions.day_ahead.calls import note_standby, standby_prices
+from coordinator.extensions.day_ahead.uplift import day_lines
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord import Study

@@ -26,11 +26,11 @@ from gridaccord.operation.gateway.offering import Offering
 from gridaccord.operation.gateway.settings import DeviceSettings
 from gridaccord.operation.gateway.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.extensions.treasury.test_debts import transfer
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, SECOND, books, state
 from tests.coordinator.interval.test_sealing import sealing_region
 from tests.coordinator.ledger.support import MILLION
-from tests.coordinator.treasury.test_debts import transfer
 
 
 @dataclass

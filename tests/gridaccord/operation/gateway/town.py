@@ -7,7 +7,14 @@ import time
 from contextlib import nullcontext
 from dataclasses import replace
 
-from coordinator.day_ahead.books import DERATE_KEY, INSTRUCTIONS_KEY, MODEL_KEY, PLAN_KEY, DayAhead, Instructions
+from coordinator.extensions.day_ahead.books import (
+    DERATE_KEY,
+    INSTRUCTIONS_KEY,
+    MODEL_KEY,
+    PLAN_KEY,
+    DayAhead,
+    Instructions,
+)
 from coordinator.interval.chain.region import RegionIntervals, books
 from coordinator.interval.chain.region_records import Parameters, Position, Resource
 from coordinator.interval.statements.topics import Interval, Step, Topic

@@ -20,8 +20,8 @@ from actors.simulated.clock import Clock
 from actors.simulated.processes import Process
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.global_clock import simulated_time
-from coordinator.day_ahead.board import Board
-from coordinator.day_ahead.books import DayAhead
+from coordinator.extensions.day_ahead.board import Board
+from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.api.alerts import Kind

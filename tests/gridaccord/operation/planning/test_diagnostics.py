@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from coordinator.day_ahead.books import DayAhead
+from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.chain.region import CONNECTION, GRID_CHANGE
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.grids import BranchChange, GridChange

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 import gridaccord as ga
-from coordinator.day_ahead.books import (
+from coordinator.extensions.day_ahead.books import (
     FEEDER_DAY,
     INSTRUCT,
     PAID_EVENT,
@@ -22,7 +22,7 @@ from coordinator.day_ahead.books import (
     Settled,
     SidePayments,
 )
-from coordinator.day_ahead.history import DayAheadHistory
+from coordinator.extensions.day_ahead.history import DayAheadHistory
 from coordinator.interval.chain.region import OFFERS, TARGET, RegionIntervals
 from coordinator.interval.chain.region.enclosures import ENCLOSURE_EVENT
 from coordinator.interval.chain.region.feeder_uplift import REFUNDED_EVENT, RefundedUplift

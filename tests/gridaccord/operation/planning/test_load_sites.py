@@ -2,7 +2,7 @@
 
 import pytest
 
-from coordinator.economy.prices import bus_prices
+from coordinator.extensions.contracts.prices import bus_prices
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import CONNECTION
 from coordinator.interval.chain.region_records import NamedResource, Resource

@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.commitment.pricing.availability import Derate
-from coordinator.day_ahead.books import DERATES, Derates
+from coordinator.extensions.day_ahead.books import DERATES, Derates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step

@@ -5,8 +5,17 @@ from dataclasses import replace
 import pytest
 
 from coordinator.commitment.pricing.availability import Derate
-from coordinator.day_ahead.books import DERATE_KEY, DERATES, PLAN, RELEASE, DayAhead, Derates, Instruction, Release
-from coordinator.day_ahead.reserve import declared_w
+from coordinator.extensions.day_ahead.books import (
+    DERATE_KEY,
+    DERATES,
+    PLAN,
+    RELEASE,
+    DayAhead,
+    Derates,
+    Instruction,
+    Release,
+)
+from coordinator.extensions.day_ahead.reserve import declared_w
 from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits
 from coordinator.interval.statements.schedules import Curve

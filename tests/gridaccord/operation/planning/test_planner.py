@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.commitment.model import State
-from coordinator.day_ahead.books import RELEASE, Release
+from coordinator.extensions.day_ahead.books import RELEASE, Release
 from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.interval.statements.schedules import Curve

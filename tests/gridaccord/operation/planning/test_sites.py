@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.commitment.pricing.result import Bid
-from coordinator.day_ahead.books import MODELS, Models
+from coordinator.extensions.day_ahead.books import MODELS, Models
 from coordinator.interval.chain.region import CONNECTION, GRID_CHANGE
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits

@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from coordinator.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.interval.statements.topics import Interval
 from gridaccord.cli.plan import _market
 from tests.coordinator.commitment.markets import RESERVE, priced_day, written

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import Terms
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import Terms
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.energy import metered, meters
 from coordinator.interval.statements.schedules import Bill, Metered

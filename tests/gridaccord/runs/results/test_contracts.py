@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.economy.formula import FormulaError, evaluate
-from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import FACTS
+from coordinator.extensions.contracts.formula import FormulaError, evaluate
+from coordinator.extensions.contracts.templates import TEMPLATES
+from coordinator.extensions.contracts.terms import FACTS
 from gridaccord.runs.results.checks.contract_rules import due_micro, result, settled_intervals
-from tests.coordinator.economy.economy_support import history_of
-from tests.coordinator.economy.test_events import DAYS, event, noon, region_after, run_day
+from tests.coordinator.extensions.contracts.economy_support import history_of
+from tests.coordinator.extensions.contracts.test_events import DAYS, event, noon, region_after, run_day
 from tests.coordinator.ledger.support import MILLION
 
 

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.economy.contracts import CONTRACTS, RegionContracts
+from coordinator.extensions.contracts.chain import CONTRACTS, RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Metered
 from coordinator.ledger.machine.view import View

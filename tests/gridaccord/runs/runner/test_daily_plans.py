@@ -14,7 +14,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario import codes
 from gridaccord_base.diagnostics import Kind
 from tests.actors.cluster.ray_nodes import descendants, end, wait
-from tests.coordinator.day_ahead.support import scenario_file
+from tests.coordinator.extensions.day_ahead.support import scenario_file
 from tests.gridaccord.runs.runner.support import PATIENT, WITHIN_S, events, interrupt, of_kind, run, start_run
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

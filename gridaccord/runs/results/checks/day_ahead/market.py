@@ -10,7 +10,7 @@ from functools import cached_property
 from coordinator.commitment.model import SECONDS_PER_HOUR, CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule

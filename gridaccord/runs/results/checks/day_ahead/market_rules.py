@@ -10,8 +10,8 @@ from fractions import Fraction
 from itertools import accumulate, pairwise
 
 from coordinator.commitment.pricing.result import FeederSale, Priced, Product, Terms
-from coordinator.day_ahead.books import DayPlan
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.extensions.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.pools import REFUNDS, StatedReserve
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval

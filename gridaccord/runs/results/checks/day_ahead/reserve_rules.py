@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from coordinator.commitment.pricing.result import Position, Priced
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.day_ahead.market_rules import AWARD_ROUNDING_W, undeliverable_w

@@ -13,8 +13,8 @@ from math import ceil, floor, inf
 from typing import NamedTuple
 
 from coordinator.commitment.model import Directive, Output, Unit, UnitPlan
-from coordinator.day_ahead.books import DayPlan
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.extensions.day_ahead.books import DayPlan
+from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.near_bounds import MISS_SHARE
