@@ -24,12 +24,12 @@ from benchmarks.cases import Column, Criterion, JsonOption, QuickOption, Row, Ro
 from benchmarks.measured_run import Config
 from coordinator.consensus.certificate import decode_certificate
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.finalized import hub_books, registered
+from coordinator.escrow.chain.finalized import hub_books, registered
 from coordinator.ledger.formats.block import decode_block
 from coordinator.ledger.machine.genesis import Genesis, machine_of, start
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.node.api.recent_results import reply_with_results
-from coordinator.node.between.followed_ledger import Claim, FollowedLedger
+from coordinator.node.cross_chain.followed_ledger import Claim, FollowedLedger
+from coordinator.node.services.recent_results import reply_with_results
 from coordinator.node.setup.modules import MODULES
 from coordinator.runtime import runtime
 from gridaccord.runs.runner.consortium import HUB

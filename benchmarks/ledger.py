@@ -46,8 +46,8 @@ from coordinator.ledger.machine.meter_log import MeterFacts
 from coordinator.ledger.machine.readings import PendingReadings, check_places, reading_rules
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 QuickOption = Annotated[bool, typer.Option("--quick", help="A tenth of the readings; takes less than a minute.")]

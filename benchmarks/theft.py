@@ -29,8 +29,8 @@ from coordinator.interval.conduct.suspects import Bearer, Substitute, SuspectRul
 from coordinator.interval.metering.energy import Point, Register, behind
 from coordinator.interval.metering.grid_check import Blame, GridCheck, Misfit
 from coordinator.interval.metering.slow_meters import BusReadings, find_slow_meters
-from coordinator.interval.party.dispatch import offered, scheduled
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.dispatch import offered, scheduled
 from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Devices, Scenario

@@ -6,12 +6,12 @@ runtime      the clock, randomness and threads of a real or simulated computer
 consensus/   agreement on the order of blocks, even if some validators are Byzantine
 ledger/      blocks, the state that follows from them, storage, proofs and audits
 market/      offers, clearing, and the coupling of regions
-commitment/  the day-ahead stage: which units run, and what they may offer
+scheduling/  the day-ahead stage: which units run, and what they may offer
 escrow/      payments between chains: either all parts of a payment happen, or none
 interval/    one market interval, from offers to bills
 extensions/  optional ledger modules: the day-ahead stage, contracts, retail and the treasury
 settings/    the settings of chains that scenarios and consortium files share
-format2/     reads the chains of the first release, and carries their books over
+migration/   reads the chains of the first release, and carries their books over
 simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services
 """

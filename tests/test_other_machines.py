@@ -23,7 +23,6 @@ import pytest
 import gridaccord as ga
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT, environment
-from coordinator.commitment.programs.solver import Program
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
@@ -32,6 +31,7 @@ from coordinator.node.network.client import Client
 from coordinator.node.node import Node
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from coordinator.scheduling.programs.solver import Program
 from gridaccord.locking import locked_folder
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_4, contents, unpack

@@ -28,7 +28,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats import codec
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.records import Account
-from coordinator.ledger.verification.proof_file import Range
+from coordinator.ledger.proofs.proof_file import Range
 
 SCRIPT = Path(__file__).resolve().parent.parent / "gridaccord/ledgers/proof.js"
 _GENERATED = re.compile(r"(?<=tools/generate_layouts\.py\.\n).*?(?=  // End of the generated part)", re.DOTALL)

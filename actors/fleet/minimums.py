@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from coordinator.commitment.bands import Band, within
-from coordinator.commitment.model import MILLION, Output
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Step
+from coordinator.scheduling.bands import Band, within
+from coordinator.scheduling.model import MILLION, Output
 
 NOTHING = Curve(0, ())
 

@@ -25,7 +25,7 @@ from coordinator.ledger.formats.history import verify_inclusion
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.boundary import decode_boundary, follow
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.verification.proofs import decode_event_proof, verify_event
+from coordinator.ledger.proofs.proofs import decode_event_proof, verify_event
 from gridaccord_base.errors import GridAccordError
 
 

@@ -55,10 +55,10 @@ from actors.fleet.errors import FleetError
 from actors.fleet.minimums import NOTHING, is_block, minimum_cost_micro_per_mwh, with_block_as_step
 from actors.fleet.plan import FleetPlan, PlannedStrategy, Position
 from actors.fleet.production import per_mwh, profit
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
+from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR
 from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.text import suggestion
 from topology.units import W_PER_MW, watts

@@ -22,7 +22,6 @@ from actors.fleet.orders import Reason, Refusal, make_order
 from actors.fleet.roles import registered_identities
 from actors.regions.feeder_mail import Letters, latest_letters, missing_curves
 from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.extensions.contracts.chain import DUE_PREFIXES, blocks_to_pay, has_payments_due
 from coordinator.extensions.contracts.chain import NAME as CONTRACTS
 from coordinator.extensions.day_ahead.books import DayPlan, Instruction
@@ -58,6 +57,7 @@ from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
 from coordinator.runtime import runtime
+from coordinator.scheduling.pricing.availability import Derate
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.grid import feeder_resource
 from topology.region_files import read_region

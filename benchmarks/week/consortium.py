@@ -20,12 +20,12 @@ from actors.simulated.network import Network
 from actors.simulated.processes import PROCESS, Process
 from benchmarks.week.founding import home
 from benchmarks.week.global_clock import simulated_time
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized
-from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.node import Node, serve_folder
+from coordinator.node.services.alerts import Alert, Kind
 from coordinator.node.setup.log import Log
 from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import Grid

@@ -16,7 +16,7 @@ from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.noon_grid import NoonGrid
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, protocol
 from coordinator.ledger.machine.view import View
-from coordinator.node.api.alerts import Alert
+from coordinator.node.services.alerts import Alert
 from examples.unattended.files import ORGANIZATIONS
 
 _LONGEST_WORK_S = 120

@@ -16,7 +16,7 @@ from benchmarks.week.mishaps import Mishap, Trouble, Week
 from benchmarks.week.running import Observed, run_week
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
-from coordinator.node.api.alerts import Alert
+from coordinator.node.services.alerts import Alert
 from examples.unattended.files import REGIONS, iso_time
 from examples.unattended.physics import BATTERY, ENGINE, HARBOUR, HOUR_S, HYDRO, SOLAR, SQUARE
 from gridaccord.report.command import create_report

@@ -12,7 +12,7 @@ from benchmarks.week.operators import Operators
 from coordinator.consensus.header import decode_header
 from coordinator.interval.chain.region.books import PREFIX, SCHEDULE_KEY
 from coordinator.ledger.formats.block import decode_payload
-from coordinator.node.between.retention import limit_ms
+from coordinator.node.cross_chain.retention import limit_ms
 from examples.unattended.files import REGIONS
 from gridaccord.ledgers.run_ledgers import LEDGER, reading
 

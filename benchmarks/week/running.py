@@ -14,8 +14,8 @@ from benchmarks.week.consortium import Program, SimulatedConsortium, simulated_c
 from benchmarks.week.disks import abandon_recovery, back_up, go_on_from_backup
 from benchmarks.week.founding import found, write_files
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
-from coordinator.node.api.alerts import Alert
-from coordinator.node.chain.clock_check import WAIT_S
+from coordinator.node.hosting.clock_check import WAIT_S
+from coordinator.node.services.alerts import Alert
 from examples.unattended.files import ORGANIZATIONS, REGIONS, write_forecast, write_forecasts
 from examples.unattended.physics import DAY_S, SOLAR, SQUARE, Grid
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from benchmarks.week import market_upkeep, node_upkeep
 from benchmarks.week.operators import Operators
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 
 YEAR_DAYS = 400
 FEWEST_DAYS = 8

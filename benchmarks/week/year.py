@@ -28,7 +28,7 @@ from benchmarks.week.retention import Retention
 from benchmarks.week.upkeep import CALENDAR, Task, busy_days
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
-from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.services.alerts import Alert, Kind
 from coordinator.node.setup import certificates
 from examples.unattended.files import ORGANIZATIONS, REGIONS, iso_time, write_forecasts
 from examples.unattended.physics import DAY_S, ENGINE, HOUR_S, RATED_W

@@ -1,7 +1,7 @@
 """Settlements between chains, with money in escrow until the hub decides. This docstring specifies the protocol.
 
 protocol/  the rules, as pure functions that read the state through interfaces ("books")
-ledger/    the same rules as transactions of a chain, with the books in its state
+chain/     the same rules as transactions of a chain, with the books in its state
 
 A settlement consists of legs: each credits or debits one account. The regions with a leg are its participants. There
 are two kinds of settlement. A payment is signed by the owners of the debited accounts, and a submitter sends it to the

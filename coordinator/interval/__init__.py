@@ -4,7 +4,7 @@ statements/  messages about an interval, signed by a quorum of a chain's validat
 conduct/     suspected meters, and the scores of owners
 chain/       the ledger modules for intervals on the hub and on regions
 connections/  the export and import limits of the connections in feeders
-party/       the computations of a validator, and the statements that it must make
+validator/   the computations of a validator, and the statements that it must make
 metering/    energy and bills from meter readings
 
 Statements

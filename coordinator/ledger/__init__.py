@@ -6,5 +6,5 @@ errors         the ledger's errors
 formats/       encodings and hash trees: transactions, blocks, receipts, records
 machine/       the state machine: accounts, participants, meter readings
 storage/       files of a node: blocks, state, journal, keys
-verification/  proofs and audits, for anyone who does not trust the nodes
+proofs/        proofs and audits, for anyone who does not trust the nodes
 """

@@ -30,10 +30,5 @@ central            central clearing with full information, the reference for the
 direct/            clearing without rounds: of many intervals for studies, and of a region alone
 coupling/          clearing by regions that keep their networks and offers private
 tree/              coupling in groups of regions, for grids with very many regions
-feeder_chords      the steps between two optima of a feeder with losses or voltages
-feeder_program     a feeder's optimum at a price or for an export, and its LMPs
-feeder_guide       chooses the few points of a curve with losses or voltages
-feeder_points      the curve and the dispatch of any feeder, from its linear program
-feeder_radial      the same for a radial feeder without losses and voltages, which needs no solver
-feeder_bid         a feeder that bids one curve in its parent region, and divides the power that it gets
+feeders/           the curve that a feeder bids in its parent region, and the dispatch that follows
 """

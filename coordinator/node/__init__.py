@@ -6,9 +6,9 @@ setup/         the folder of a node: settings, keys, certificates, genesis docum
 network/       streams between nodes, and who may call what
 transactions/  waiting transactions and their outcomes
 readings/      meter readings, which nodes exchange off-chain
-chain/         one chain: the consensus core, its disk and its application
-between/       services between chains: relays, payments, intervals
-api/           the API for clients, auditors and gateways
+hosting/       one chain: the consensus core, its disk and its application
+cross_chain/   services between chains: relays, payments, intervals
+services/      the API for clients, auditors and gateways
 parties/       access by key alone, for households and members without a seat
 node           combines all of this in one process
 """

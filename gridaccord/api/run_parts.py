@@ -19,10 +19,10 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from actors.cluster.sources import code_versions
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ServiceError
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.ledgers.run_ledgers import LEDGER, PARTS
 from gridaccord.report.command import create_report, report_of_parts
 from gridaccord.runs.results.checks.audits import Auditors

@@ -18,7 +18,7 @@ from coordinator.ledger.formats.block import decode_block
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.store import Store
-from coordinator.node.between.followed_ledger import Claim, finalized_run
+from coordinator.node.cross_chain.followed_ledger import Claim, finalized_run
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client, client_of, statuses_of
 from coordinator.node.setup.errors import ServiceError

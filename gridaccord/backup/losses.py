@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 
-from coordinator.escrow.ledger.finalized import hub_books, registered
-from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.escrow.chain.finalized import hub_books, registered
+from coordinator.escrow.chain.registration import is_hub, member_section
 from coordinator.extensions.treasury.balances import balances_micro
 from coordinator.extensions.treasury.bank import recorded_payments
 from coordinator.interval.chain.hub import INTERVAL_HUB

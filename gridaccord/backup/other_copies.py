@@ -10,11 +10,11 @@ from functools import cached_property
 from coordinator.consensus.header import Header
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.keys import load_ring
-from coordinator.node.api.own_mirror import same_member
-from coordinator.node.api.witnesses import ANSWER_S
-from coordinator.node.chain.witness_notes import LossRecord, Note, is_in_ledger
+from coordinator.node.hosting.witness_notes import LossRecord, Note, is_in_ledger
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import client_of, statuses_of
+from coordinator.node.services.own_mirror import same_member
+from coordinator.node.services.witnesses import ANSWER_S
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home, PeerSettings
 from coordinator.node.setup.identity import read_identity

@@ -1,4 +1,4 @@
-"""Promotes a mirror to its organization's node. `coordinator.node.api.own_mirror` says why that is safe.
+"""Promotes a mirror to its organization's node. `coordinator.node.services.own_mirror` says why that is safe.
 
 Each step of a promotion looks whether it is done, so a repeated command continues an interrupted promotion.
 """
@@ -18,11 +18,11 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.keys import extend_ring, load_key, load_ring, move_into_ring, token_of
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.store import Store
-from coordinator.node.api.mirror import held_guards
-from coordinator.node.api.own_mirror import same_member
-from coordinator.node.api.successor import promotion_lock, successor_trust
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client, client_of, statuses_of
+from coordinator.node.services.mirror import held_guards
+from coordinator.node.services.own_mirror import same_member
+from coordinator.node.services.successor import promotion_lock, successor_trust
 from coordinator.node.setup.certificates import CERTIFICATE_DAYS, can_certify_itself, renew_own, store_credentials
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import NODE, Home, PeerSettings

@@ -13,9 +13,9 @@ from coordinator.ledger.errors import StoreError, StoreFull
 from coordinator.ledger.storage.database import copy_database, database_bytes
 from coordinator.ledger.storage.files import create_private, folder_for_copy, replace_file
 from coordinator.ledger.storage.page_hashes import PAGE_HASHES
-from coordinator.node.api.gateway_alerts import ALERTS_FILE
-from coordinator.node.api.note_keeper import WITNESSED
-from coordinator.node.chain.ledger_watch import LOST_MARK, checked_header
+from coordinator.node.hosting.ledger_watch import LOST_MARK, checked_header
+from coordinator.node.services.gateway_alerts import ALERTS_FILE
+from coordinator.node.services.note_keeper import WITNESSED
 from coordinator.node.setup.home import LAST_BACKUP, Home
 from gridaccord.backup.folder import (
     FORMAT,

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.proofs.audit import AuditReport, audit
 from coordinator.ledger.storage.files import sync_file, sync_folder
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.snapshot import write_snapshot
-from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, BackupError, copy_private
@@ -23,7 +23,7 @@ SNAPSHOT = "snapshot.sqlite"
 
 def add_snapshots(home: Home, first_files: Path) -> Iterator[str]:
     """Add a snapshot of each chain in a new member's folder, and yield a line about it. Raises StoreError."""
-    from coordinator.node.between.retention import hub_heights  # It loads the whole node.
+    from coordinator.node.cross_chain.retention import hub_heights  # It loads the whole node.
 
     for folder in sorted((first_files / "chains").iterdir()):
         chain = chain_file(home.chain_folder(folder.name) / LEDGER)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from coordinator.ledger.verification.audit import AuditReport
+from coordinator.ledger.proofs.audit import AuditReport
 from gridaccord.terminal import echo
 
 _PROGRESS_AFTER_S = 2.0

@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from coordinator.node.api.successor import missing_certificate
+from coordinator.node.services.successor import missing_certificate
 from coordinator.node.setup.home import Home
 from gridaccord.backup import codes
 from gridaccord.backup.folder import LEDGER, BackupError, Manifest, read_manifest

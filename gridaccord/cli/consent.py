@@ -19,7 +19,7 @@ from coordinator.extensions.retail.consent import Fetch, Grant, Permission, Revo
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from gridaccord.billing.documents.links import reader_token, signer_of
 from gridaccord.billing.documents.notes import checked_note, new_note
 from gridaccord.cli.consortium.serve import AsJson

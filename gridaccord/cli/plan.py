@@ -11,15 +11,15 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator.commitment.costs import switches
-from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
-from coordinator.commitment.pricing.result import Position, Priced
-from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.extensions.day_ahead.books import DayPlan, names_of
 from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Home
+from coordinator.scheduling.costs import switches
+from coordinator.scheduling.model import DEFAULT_NODES, MILLION, Effort
+from coordinator.scheduling.pricing.result import Position, Priced
+from coordinator.scheduling.pricing.settlement import Payment, payments
 from gridaccord.cli.clear import Co2Price, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.cli.strict_check import stop_if_refused

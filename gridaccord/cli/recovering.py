@@ -15,12 +15,12 @@ import typer
 from coordinator.consensus.disaster.decision import Recovery, Status, Step
 from coordinator.consensus.disaster.reports import Report
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.escrow.chain.registration import is_hub, member_section
 from coordinator.ledger.storage.keys import load_ring
-from coordinator.node.api.mirror import held_guards
-from coordinator.node.between.accepted_loss import note_accepted_loss
+from coordinator.node.cross_chain.accepted_loss import note_accepted_loss
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import statuses_of
+from coordinator.node.services.mirror import held_guards
 from coordinator.node.setup.home import Home, is_address
 from coordinator.node.setup.members import MEMBER
 from gridaccord.backup.folder import BackupError

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 from google.protobuf.message import Message
 
-from coordinator.escrow.ledger.handlers import RegionChange, Thaw
+from coordinator.escrow.chain.handlers import RegionChange, Thaw
 from coordinator.extensions.day_ahead.board import BoardChange
 from coordinator.extensions.treasury.surplus import Payout
 from coordinator.interval.chain.region_records import NamedResource

@@ -13,20 +13,20 @@ from functools import partial
 from pathlib import Path
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.hub_duty import HubDuty
-from coordinator.interval.party.transcript import Transcript
-from coordinator.interval.party.tree.audit import HubAgreement, check_fit
-from coordinator.interval.party.tree.round import GroupKnowledge
-from coordinator.interval.party.tree.watch import TreeWatch
-from coordinator.interval.party.verdicts import Refutation
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.letters import Gap
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.validator.hub_duty import HubDuty
+from coordinator.interval.validator.transcript import Transcript
+from coordinator.interval.validator.tree.audit import HubAgreement, check_fit
+from coordinator.interval.validator.tree.round import GroupKnowledge
+from coordinator.interval.validator.tree.watch import TreeWatch
+from coordinator.interval.validator.verdicts import Refutation
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.state import Applied
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.audit_report import Finding
+from coordinator.ledger.proofs.audit_report import Finding
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import INTERCONNECTION

@@ -9,7 +9,6 @@ from sqlite3 import Connection
 from coordinator.consensus.certificate import Certificate, decode_certificate
 from coordinator.consensus.header import Header, decode_header
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.format2.blocks import Translator, translated_receipt
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.transaction import Transaction
@@ -18,6 +17,7 @@ from coordinator.ledger.machine.genesis import machine_of, start
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.state import Applied
 from coordinator.ledger.storage.database import is_format_2
+from coordinator.migration.blocks import Translator, translated_receipt
 from coordinator.node.setup.modules import MODULES
 from gridaccord.ledgers.run_ledgers import ChainFile
 
@@ -61,7 +61,7 @@ class _Format2Block(LedgerBlock):
 
 
 def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
-    """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.verification.audit`."""
+    """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.proofs.audit`."""
     chain.check_whole()
     yield from kept_blocks(chain)
 

@@ -11,7 +11,7 @@ from coordinator.interval.chain import hub_books, region
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.state import Applied
-from coordinator.ledger.verification.audit import AuditReport, Finding, audit
+from coordinator.ledger.proofs.audit import AuditReport, Finding, audit
 from coordinator.node.setup.bound_files import FileChanged, checked_files, deciding_files
 from coordinator.node.setup.home import INTERCONNECTION, SECRET
 from coordinator.node.setup.modules import MODULES

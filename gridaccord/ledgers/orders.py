@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from coordinator.escrow.ledger.approving import PAYMENT, Legs
-from coordinator.escrow.ledger.handlers import NewRegion, RegionChange, Replay
+from coordinator.escrow.chain.approving import PAYMENT, Legs
+from coordinator.escrow.chain.handlers import NewRegion, RegionChange, Replay
 from coordinator.extensions.contracts.chain import END, End
 from coordinator.extensions.contracts.remittances import Allowance, Remittance
 from coordinator.extensions.treasury.bank import BANK_PAYMENT, BankPayment

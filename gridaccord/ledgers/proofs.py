@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from coordinator.ledger.errors import InvalidProof
-from coordinator.ledger.verification.proof_file import ProofFile
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.proof_file import ProofFile
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from gridaccord.ledgers import verify
 
 

@@ -9,15 +9,15 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from coordinator.escrow.ledger.finalized import region_books
-from coordinator.escrow.ledger.registration import member_section
+from coordinator.escrow.chain.finalized import region_books
+from coordinator.escrow.chain.registration import member_section
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store, read_genesis
-from coordinator.node.between.accepted_loss import accepted_loss_ms
-from coordinator.node.between.differences import Difference, Settlements, has_market, market_differences
-from coordinator.node.between.escrow_history import EscrowHistory
-from coordinator.node.between.escrow_index import EscrowIndex
+from coordinator.node.cross_chain.accepted_loss import accepted_loss_ms
+from coordinator.node.cross_chain.differences import Difference, Settlements, has_market, market_differences
+from coordinator.node.cross_chain.escrow_history import EscrowHistory
+from coordinator.node.cross_chain.escrow_index import EscrowIndex
 from gridaccord.ledgers.run_ledgers import LEDGER
 
 

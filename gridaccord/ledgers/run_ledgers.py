@@ -15,8 +15,7 @@ from typing import Any
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import decode_header
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP
-from coordinator.format2.state import TranslatedState
+from coordinator.escrow.chain.handlers import ESCROW_GROUP
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region.feeder_books import PARENT
@@ -34,7 +33,8 @@ from coordinator.ledger.storage.database import (
     translate_errors,
 )
 from coordinator.ledger.storage.store import read_genesis
-from coordinator.node.between.paying import hub_of
+from coordinator.migration.state import TranslatedState
+from coordinator.node.cross_chain.paying import hub_of
 from coordinator.node.setup.home import GRID, LATER_TERMS, Home
 from gridaccord.ledgers.errors import RunError
 from gridaccord_base.grouping import grouped

@@ -9,9 +9,9 @@ from functools import cached_property
 import numpy as np
 import pyarrow.parquet as pq
 
-from coordinator.commitment.pricing.result import Priced
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.pricing.result import Priced
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.interval_outcome import RULES, IntervalOutcome

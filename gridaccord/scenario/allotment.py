@@ -13,11 +13,11 @@ from math import ceil
 from typing import NamedTuple
 
 from actors.fleet.plan import PlannedStore
-from coordinator.commitment.costs import cost_micro_per_h
-from coordinator.commitment.model import Assets, Output, Unit, Worth
-from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Step
+from coordinator.scheduling.costs import cost_micro_per_h
+from coordinator.scheduling.model import Assets, Output, Unit, Worth
+from coordinator.scheduling.programs.feasibility import is_possible
 from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import IntArray

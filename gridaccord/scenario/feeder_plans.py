@@ -13,13 +13,13 @@ from typing import Any
 
 from actors.fleet.plan import MILLION, Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels
-from coordinator.commitment.bands import continued
-from coordinator.commitment.disclosure import RegionDay, own_plan
-from coordinator.commitment.feeder_mix import HeadPrices, Mix, SketchedFeeder, mixed_day
-from coordinator.commitment.model import Assets, Plan, Worth
-from coordinator.commitment.outcome import checked_day
-from coordinator.commitment.programs.feeder_answers import Answer
 from coordinator.market.offers import Offer, Step, build_book
+from coordinator.scheduling.bands import continued
+from coordinator.scheduling.disclosure import RegionDay, own_plan
+from coordinator.scheduling.feeder_mix import HeadPrices, Mix, SketchedFeeder, mixed_day
+from coordinator.scheduling.model import Assets, Plan, Worth
+from coordinator.scheduling.outcome import checked_day
+from coordinator.scheduling.programs.feeder_answers import Answer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.joined_feeders import with_parents
 from gridaccord.scenario.feeder_workers import expect_feeders, for_each_feeder

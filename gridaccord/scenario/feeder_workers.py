@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
-from coordinator.market.feeder_points import has_ac_rows
+from coordinator.market.feeders.points import has_ac_rows
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder
 from topology.dc import DcNetwork

@@ -9,8 +9,8 @@ import numpy as np
 from actors.fleet.plan import STORES
 from actors.fleet.production import unlimited_price
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import offered
 from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.validator.dispatch import offered
 from coordinator.market.central import rounded_clearing, solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.direct.clearing import DirectClearing

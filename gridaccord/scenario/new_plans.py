@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from coordinator.commitment.disclosure import Decision, RegionDay, Turn, disclosed_order
-from coordinator.commitment.splice import continuing, spliced
-from coordinator.commitment.stage import Say, quiet
+from coordinator.scheduling.disclosure import Decision, RegionDay, Turn, disclosed_order
+from coordinator.scheduling.splice import continuing, spliced
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market_model import ScenarioMarket

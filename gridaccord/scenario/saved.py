@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.market.sites import injection_at_buses
+from coordinator.scheduling.costs import shares_micro
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.horizon import without_series

@@ -10,14 +10,14 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.bidders import as_curve, as_output
-from coordinator.commitment.bands import Band, within
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Assets
-from coordinator.commitment.programs.shares import shares_without_plan
-from coordinator.commitment.programs.true_grid import TrueGrid
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step
 from coordinator.market.pickup import shares_of
+from coordinator.scheduling.bands import Band, within
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Assets
+from coordinator.scheduling.programs.shares import shares_without_plan
+from coordinator.scheduling.programs.true_grid import TrueGrid
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.store_sites import StoreSite
 from topology.arrays import sums_by

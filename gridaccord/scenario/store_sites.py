@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from actors.fleet.plan import PlannedStore
-from coordinator.commitment.model import Kinks
-from coordinator.commitment.programs.periods import StoreLimits
+from coordinator.scheduling.model import Kinks
+from coordinator.scheduling.programs.periods import StoreLimits
 from topology.arrays import FloatArray
 from topology.grid import Device
 from topology.units import W_PER_MW

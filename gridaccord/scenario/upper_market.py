@@ -11,9 +11,9 @@ from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import Offered, offered, scheduled
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.feeder_bid import MOST_STEPS, FeederMarket, merged_steps
+from coordinator.interval.validator.dispatch import Offered, offered, scheduled
+from coordinator.market.feeders.bid import MOST_STEPS, FeederMarket, merged_steps
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.feeder_workers import for_each_market, from_streets_up

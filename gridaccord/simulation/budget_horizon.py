@@ -11,17 +11,17 @@ from math import ceil, inf
 
 import numpy as np
 
-from coordinator.commitment.model import SEARCHED_UP_TO, SECONDS_PER_HOUR, UnitPlan, Worth
-from coordinator.commitment.programs.periods import StoreLimits
-from coordinator.commitment.programs.whole_period import (
+from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.offers import MICRO, StepKind
+from coordinator.scheduling.model import SEARCHED_UP_TO, SECONDS_PER_HOUR, UnitPlan, Worth
+from coordinator.scheduling.programs.periods import StoreLimits
+from coordinator.scheduling.programs.whole_period import (
     BudgetPeriod,
     BudgetPlan,
     BudgetProgram,
     BudgetRow,
     PlacedUnit,
 )
-from coordinator.market.errors import InfeasibleError, SolverError
-from coordinator.market.offers import MICRO, StepKind
 from gridaccord.scenario.allotment import Allotment, LastLevel, Outline, Shares
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, units_at_sites

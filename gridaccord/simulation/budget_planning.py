@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.model import LARGE_GAP, gap_between
-from coordinator.commitment.programs.whole_period import BudgetPlan
 from coordinator.market.errors import InfeasibleError
+from coordinator.scheduling.model import LARGE_GAP, gap_between
+from coordinator.scheduling.programs.whole_period import BudgetPlan
 from gridaccord.scenario.allotment import Allotment
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.codes import PLAN_GAP

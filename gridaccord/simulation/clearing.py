@@ -12,9 +12,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from coordinator.commitment.reserves import shortage_price
-from coordinator.interval.party.dispatch import Offered, scheduled
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.dispatch import Offered, scheduled
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.coupling.session import Outcome, combined_clearing
@@ -28,6 +27,7 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
 from coordinator.market.outages import ROOM
 from coordinator.market.voltages import Voltages
+from coordinator.scheduling.reserves import shortage_price
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray

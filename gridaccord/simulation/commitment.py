@@ -12,12 +12,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
-from coordinator.commitment.pricing.availability import missing_reserve_w
-from coordinator.commitment.pricing.result import Position
-from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
-from coordinator.commitment.pricing.sharing import SoldLosses
-from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.extensions.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.extensions.day_ahead.uplift import (
@@ -32,6 +26,12 @@ from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.limits import LimitResult
+from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
+from coordinator.scheduling.pricing.availability import missing_reserve_w
+from coordinator.scheduling.pricing.result import Position
+from coordinator.scheduling.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
+from coordinator.scheduling.pricing.sharing import SoldLosses
+from coordinator.scheduling.pricing.sold_power import SoldPower
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.day_ahead.tie_losses import sold_losses_by_owner

@@ -10,8 +10,8 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.plan import MILLION
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.look_ahead import LookAhead
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.coarse import coarse_program, columns_of

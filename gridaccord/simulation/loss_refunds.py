@@ -7,12 +7,12 @@ from functools import cached_property
 
 import numpy as np
 
-from coordinator.commitment.pricing.settlement import amount_micro
-from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.statements.pools import Pool, PoolPart
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares, values_at_sites
+from coordinator.scheduling.pricing.settlement import amount_micro
+from coordinator.scheduling.pricing.sharing import SoldLosses
 from gridaccord.figures.tables import Resources
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.feeder_shares import FeederShares

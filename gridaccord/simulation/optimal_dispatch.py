@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from actors.fleet.bidders import Store
-from coordinator.commitment.programs.clearings import PlannedClearing
 from coordinator.market.direct.least_shifts import LeastShifts
 from coordinator.market.offers import MarketRules, Offer
+from coordinator.scheduling.programs.clearings import PlannedClearing
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import IntArray

@@ -17,9 +17,9 @@ from actors.fleet.bidders import Store
 from actors.fleet.plan import PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import charging_w, gained, left_after_use
 from actors.fleet.store_offers import ROUNDING_W, offer_from_target, power_for
-from coordinator.commitment.programs.look_ahead import RESERVED_MARGIN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
+from coordinator.scheduling.programs.look_ahead import RESERVED_MARGIN
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray

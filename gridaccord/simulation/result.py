@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 import numpy as np
 import pandas as pd
 
-from coordinator.commitment.stage import Say, quiet
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.figures.overview import regional_frame
 from gridaccord.figures.price_parts import seen_from_load

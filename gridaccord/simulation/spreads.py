@@ -12,10 +12,10 @@ from dataclasses import replace
 
 import numpy as np
 
-from coordinator.commitment.programs.look_ahead import Plan
-from coordinator.commitment.programs.periods import Spreads
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
+from coordinator.scheduling.programs.look_ahead import Plan
+from coordinator.scheduling.programs.periods import Spreads
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import DirectClearing

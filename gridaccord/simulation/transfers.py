@@ -8,8 +8,6 @@ from dataclasses import replace
 
 import numpy as np
 
-from coordinator.commitment.pricing.result import Border
-from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.interval.statements.positions import for_flows
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
@@ -17,6 +15,8 @@ from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import OutageLimits, with_factors_of_shares
 from coordinator.market.sites import injection_at_buses
+from coordinator.scheduling.pricing.result import Border
+from coordinator.scheduling.pricing.sold_power import SoldPower
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold

@@ -14,8 +14,8 @@ from coordinator.consensus.header import Header
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
-from coordinator.ledger.verification.proof_file import FORMAT, ProofFile, proven_finality
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.proof_file import FORMAT, ProofFile, proven_finality
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
 
 

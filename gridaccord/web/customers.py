@@ -35,7 +35,7 @@ from coordinator.ledger.formats.records import DEVICE, Device, KeyHolder
 from coordinator.ledger.machine.registry import device_of, former_names
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.proof_file import Found, proof_of_receipt
+from coordinator.ledger.proofs.proof_file import Found, proof_of_receipt
 from coordinator.node.network.access import Bucket
 from coordinator.node.parties.entries import linked_keys
 from coordinator.node.parties.excerpts import make_page

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
-from coordinator.node.api.money import Money
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.node.services.money import Money
 from coordinator.node.setup.home import Home
 from gridaccord.web.ledgers import Chain, Folder, Json
 from gridaccord_base.errors import ConfigurationError

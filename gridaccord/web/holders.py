@@ -26,7 +26,7 @@ from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.readings import DURATION_MAX_S
-from coordinator.ledger.verification.proof_file import proof_of_receipt
+from coordinator.ledger.proofs.proof_file import proof_of_receipt
 from coordinator.node.parties.series import ranges_of
 from gridaccord.billing.documents.notes import checked_note, note_file, store_note
 from gridaccord.billing.documents.page import with_current_link

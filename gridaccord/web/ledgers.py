@@ -13,7 +13,7 @@ from pathlib import Path
 from sqlite3 import Connection
 
 from coordinator.consensus.header import Header, decode_header
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP
+from coordinator.escrow.chain.handlers import ESCROW_GROUP
 from coordinator.interval.chain import hub_books, region
 from coordinator.ledger.errors import StoreCorrupt
 from coordinator.ledger.formats.history import Frontier, peak_places

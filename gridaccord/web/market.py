@@ -9,7 +9,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.chain.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Opened, Outcome, SettlementId, decode_event
 from coordinator.interval.chain.hub_agreement import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters

@@ -10,9 +10,9 @@ from itertools import zip_longest
 from pathlib import Path
 
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.node.api.alerts import CRITICAL, WARNING
-from coordinator.node.api.member_alerts import absence
 from coordinator.node.network.client import Client
+from coordinator.node.services.alerts import CRITICAL, WARNING
+from coordinator.node.services.member_alerts import absence
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.mirror_files import check_not_replaced
 from gridaccord.ledgers.meter_keys import state_folder

@@ -18,8 +18,8 @@ from coordinator.extensions.retail.records import FOREVER_S
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.proof_file import ProofFile, decode_proof_file
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.proof_file import ProofFile, decode_proof_file
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.parties.requests import Page, sign_request
 from gridaccord.billing.documents.links import TOKEN, signer_of
 from gridaccord.billing.documents.notes import Note, checked_note

@@ -7,7 +7,7 @@ import pytest
 
 from benchmarks.week.upkeep import CALENDAR, FEWEST_DAYS
 from benchmarks.week.year import YEAR_CHECKS, changed_incomes, changed_set_points, run_year, unannounced_alerts
-from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.services.alerts import Alert, Kind
 from tests.docs.pages import DOCS
 from tests.docs.test_reference import rows
 from tests.docs.test_site import prose

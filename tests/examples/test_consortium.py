@@ -13,7 +13,7 @@ import pytest
 import yaml
 from prometheus_client import generate_latest
 
-from coordinator.node.api.alerts import Kind, rank_of
+from coordinator.node.services.alerts import Kind, rank_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.metrics import NodeMetrics

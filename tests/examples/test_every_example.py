@@ -11,8 +11,8 @@ from types import ModuleType, SimpleNamespace
 import pandas as pd
 import pytest
 
-from coordinator.node.api import alerts
-from coordinator.node.api.member_alerts import AbsentPeers
+from coordinator.node.services import alerts
+from coordinator.node.services.member_alerts import AbsentPeers
 from tests.docs.pages import needs_processes
 from tests.examples.support import EXAMPLES
 from tests.examples.surprises import surprises_in, unannounced

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.ledger.verification.audit import AuditReport
+from coordinator.ledger.proofs.audit import AuditReport
 from gridaccord.cli import audit_progress
 from tests.coordinator.ledger.support import Chain
 from tests.gridaccord.support import gridaccord

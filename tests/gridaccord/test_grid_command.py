@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.interval.party.changed_grid import changed_grid, lines_of
 from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.validator.changed_grid import changed_grid, lines_of
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.store import Store
 from coordinator.node.setup.home import Home

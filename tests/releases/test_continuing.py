@@ -11,7 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.node.chain.writer import Writer
+from coordinator.node.hosting.writer import Writer
 from coordinator.node.setup.home import Home
 from gridaccord import read_case
 from gridaccord.billing.invoices.validator import upgrade

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.format2 import closing as closing_module
-from coordinator.format2.predecessor import POSITIONS
 from coordinator.ledger.storage.store import Store
+from coordinator.migration import closing as closing_module
+from coordinator.migration.predecessor import POSITIONS
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import contents, equip, read_json
 from tests.support.diagnostics import raised

@@ -12,7 +12,7 @@ import yaml
 
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.chain.exchange_before_v10 import Exchanges
 from coordinator.interval.chain.hub_books import HubIntervals

@@ -13,7 +13,7 @@ import pytest
 
 from actors.fleet.fleet import Fleet
 from coordinator.ledger.machine.genesis import decode_genesis
-from coordinator.node.between.escrow_index import EscrowIndex
+from coordinator.node.cross_chain.escrow_index import EscrowIndex
 from coordinator.node.readings.file import BatchFile
 from coordinator.node.transactions.transaction_index import TransactionIndex
 from gridaccord import GridAccordError, read_scenario, read_tables

@@ -312,7 +312,7 @@ def simulated(seed: int = 0) -> Iterator[Simulation]:
             patch("benchmarks.cluster.Forked", launch),
             patch("coordinator.node.setup.log.sys", _System()),
             patch("coordinator.node.node.metrics_page", simulation.serve_page),
-            patch("coordinator.node.api.standby.metrics_page", simulation.serve_page),
+            patch("coordinator.node.services.standby.metrics_page", simulation.serve_page),
         ):
             patches.enter_context(replacement)
         simulation.loop.create_task(simulation.network.end_silent_calls())

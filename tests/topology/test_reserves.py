@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.coordinator.commitment.markets import RESERVE, series, written
+from tests.coordinator.scheduling.markets import RESERVE, series, written
 from tests.support.diagnostics import raised
 from tests.support.matpower_cases import matpower_file
 from topology.case_files import read_case

@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.extensions.contracts.formula import FormulaError
 from coordinator.extensions.contracts.prices import Prices
 from coordinator.extensions.contracts.terms import PPM, RENT, Gross, Terms, gross_of, payment
@@ -25,6 +24,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import CENT_MICRO
+from coordinator.scheduling.pricing.settlement import amount_micro
 
 
 @dataclass(frozen=True, slots=True)

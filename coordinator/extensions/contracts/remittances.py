@@ -26,7 +26,7 @@ from itertools import islice
 from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.escrow.ledger.money import money, money_key, set_sum
+from coordinator.escrow.chain.money import money, money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL, REGION_BYTES_MAX, AssetName
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_accounts import present_interval

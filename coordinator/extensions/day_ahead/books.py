@@ -34,9 +34,15 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated
 
-from coordinator.commitment.bands import begun, state_after
-from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.model import (
+from coordinator.interval.statements.pools import StatedReserve
+from coordinator.interval.statements.responders import PlannedShares
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import Records, View
+from coordinator.scheduling.bands import begun, state_after
+from coordinator.scheduling.costs import shares_micro
+from coordinator.scheduling.model import (
     INTERVALS_MAX,
     SECONDS_PER_HOUR,
     Assets,
@@ -49,18 +55,12 @@ from coordinator.commitment.model import (
     Store,
     Unit,
 )
-from coordinator.commitment.pricing.availability import Derate
-from coordinator.commitment.pricing.result import Bid, Priced
-from coordinator.commitment.pricing.sharing import Sharing
-from coordinator.commitment.reserves import Holder
-from coordinator.commitment.splice import continuing, during, first_part
-from coordinator.commitment.storage import last_energies_wh, power_range_w
-from coordinator.interval.statements.pools import StatedReserve
-from coordinator.interval.statements.responders import PlannedShares
-from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
-from coordinator.ledger.machine.versions import Rule
-from coordinator.ledger.machine.view import Records, View
+from coordinator.scheduling.pricing.availability import Derate
+from coordinator.scheduling.pricing.result import Bid, Priced
+from coordinator.scheduling.pricing.sharing import Sharing
+from coordinator.scheduling.reserves import Holder
+from coordinator.scheduling.splice import continuing, during, first_part
+from coordinator.scheduling.storage import last_energies_wh, power_range_w
 from topology.grid import ELECTRICITY, feeder_resource
 
 NAME = "day_ahead"

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
 from coordinator.extensions.day_ahead.books import STANDBY_KEY, DayAhead, DayPlan, Delivery
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -17,6 +16,7 @@ from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Output, Unit
 
 INDIFFERENT_MICRO_PER_MWH = 10_000
 """Within this distance of the price, a step may be taken or left."""

@@ -9,13 +9,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
-from coordinator.interval.party.changed_public import changed_public
-from coordinator.interval.party.own_grid import Version
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary, Summaries
+from coordinator.interval.validator.changed_public import changed_public
+from coordinator.interval.validator.own_grid import Version
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import Long, Record, Uint32
+from coordinator.scheduling.turn import MessageError
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,6 @@ from dataclasses import replace
 from hashlib import sha256
 from itertools import batched, groupby
 
-from coordinator.commitment.pricing.result import Bid
 from coordinator.extensions.day_ahead.books import (
     FAILED_KEY,
     FAILURES,
@@ -61,6 +60,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.receipt import EVENT_PAYLOAD_MAX
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.view import Context
+from coordinator.scheduling.pricing.result import Bid
 
 _INSTRUCTIONS_PER_EVENT = 100
 

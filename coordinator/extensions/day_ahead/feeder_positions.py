@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.model import Output
-from coordinator.commitment.pricing.certificate import TOLERANCE_PRICE, part_of
-from coordinator.commitment.pricing.last_resort import as_cleared
-from coordinator.commitment.pricing.result import Bid, Position, Priced
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.pricing.certificate import TOLERANCE_PRICE, part_of
+from coordinator.scheduling.pricing.last_resort import as_cleared
+from coordinator.scheduling.pricing.result import Bid, Position, Priced
 
 
 def with_bids(priced: Priced, bids: Sequence[Bid]) -> Priced:

@@ -13,9 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from coordinator.commitment.bands import Band, bands, within
-from coordinator.commitment.model import Output
-from coordinator.commitment.storage import power_range_w
 from coordinator.extensions.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan, PlanRules
 from coordinator.extensions.day_ahead.calls import note_standby
 from coordinator.extensions.day_ahead.feeder_days import report_failures
@@ -33,6 +30,9 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
+from coordinator.scheduling.bands import Band, bands, within
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.storage import power_range_w
 
 
 def _plan_to_fit(context: Context) -> DayPlan | None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from coordinator.commitment.model import Store, Unit
-from coordinator.commitment.splice import during
 from coordinator.extensions.day_ahead.books import (
     DERATES,
     FEEDER_DAY,
@@ -38,6 +36,8 @@ from coordinator.interval.statements.pools import StatedReserve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction
+from coordinator.scheduling.model import Store, Unit
+from coordinator.scheduling.splice import during
 from topology.grid import feeder_resource
 
 

@@ -11,16 +11,16 @@ from dataclasses import replace
 from itertools import compress
 from operator import sub
 
-from coordinator.commitment.disclosure import FACTOR_ONE
-from coordinator.commitment.model import Plan
-from coordinator.commitment.pricing.certificate import part_of
-from coordinator.commitment.pricing.feeder_sales import with_parts, with_sale
-from coordinator.commitment.pricing.last_resort import as_cleared
-from coordinator.commitment.pricing.result import Book, FeederSale, Flows, Numbers, Part, Priced
-from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
 from coordinator.extensions.day_ahead.books import DayPlan, name_in_parent
 from coordinator.market.fixed_point import divide_half_even
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.disclosure import FACTOR_ONE
+from coordinator.scheduling.model import Plan
+from coordinator.scheduling.pricing.certificate import part_of
+from coordinator.scheduling.pricing.feeder_sales import with_parts, with_sale
+from coordinator.scheduling.pricing.last_resort import as_cleared
+from coordinator.scheduling.pricing.result import Book, FeederSale, Flows, Numbers, Part, Priced
+from coordinator.scheduling.pricing.sharing import Sharing, planned_uplift_micro
 from topology.grid import feeder_resource
 
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from hashlib import sha256
 from itertools import compress
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.extensions.day_ahead.books import (
     BILLED_KEY,
     OTHER_WITHDRAWN_KEY,

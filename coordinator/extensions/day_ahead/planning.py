@@ -7,10 +7,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from coordinator.commitment.check import check_plan
-from coordinator.commitment.model import CommitmentError
-from coordinator.commitment.pricing.certificate import check_bid, check_region, check_terms
-from coordinator.commitment.pricing.result import Priced
 from coordinator.consensus.errors import DecodeError
 from coordinator.extensions.day_ahead.books import (
     DERATE_KEY,
@@ -71,6 +67,10 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.check import check_plan
+from coordinator.scheduling.model import CommitmentError
+from coordinator.scheduling.pricing.certificate import check_bid, check_region, check_terms
+from coordinator.scheduling.pricing.result import Priced
 from topology.grid import FEEDER, feeder_resource, offering_site
 
 PLANS_AHEAD_MAX = 7

@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from coordinator.commitment.check import check_assets
-from coordinator.commitment.model import Assets, CommitmentError, Unit
-from coordinator.commitment.pricing.certificate import check_bid
-from coordinator.commitment.reserves import Reserves, check_reserves
-from coordinator.commitment.storage import power_range_w
 from coordinator.extensions.day_ahead.books import (
     MODEL_KEY,
     DayAhead,
@@ -29,6 +24,11 @@ from coordinator.ledger.formats.state_tree import KEY_MAX
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.check import check_assets
+from coordinator.scheduling.model import Assets, CommitmentError, Unit
+from coordinator.scheduling.pricing.certificate import check_bid
+from coordinator.scheduling.reserves import Reserves, check_reserves
+from coordinator.scheduling.storage import power_range_w
 
 _NAME_BYTES_MAX = KEY_MAX - len(PREFIX + OFFER_KEY) - INTERVAL_BYTES
 _SWITCH_MAX_MICRO = 10**15

@@ -8,9 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from coordinator.commitment.bands import Band
-from coordinator.commitment.model import Output
-from coordinator.commitment.pricing.awards import Award, awards_in, with_free_reserve
 from coordinator.extensions.day_ahead.books import DERATE_KEY, RANGES_KEY, DayAhead, DayPlan, Derates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
@@ -20,6 +17,9 @@ from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.bands import Band
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.pricing.awards import Award, awards_in, with_free_reserve
 
 
 @dataclass(frozen=True, slots=True)

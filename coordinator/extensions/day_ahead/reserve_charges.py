@@ -8,11 +8,11 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
-from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.pricing.result import FeederSale, Position, Priced
-from coordinator.commitment.pricing.settlement import amount_micro, reserve_bill_micro, unheld_reserves_w
-from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.interval.statements.pools import REFUNDS, PoolPart, StatedReserve, signed_shares_micro
+from coordinator.scheduling.costs import shares_micro
+from coordinator.scheduling.pricing.result import FeederSale, Position, Priced
+from coordinator.scheduling.pricing.settlement import amount_micro, reserve_bill_micro, unheld_reserves_w
+from coordinator.scheduling.pricing.sharing import Sharing
 
 
 class _Reserve(NamedTuple):

@@ -11,9 +11,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from coordinator.commitment.model import CommitmentError
-from coordinator.commitment.pricing.certificate import check_terms
-from coordinator.commitment.pricing.result import Terms
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.positions import Sales
@@ -23,6 +20,9 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.model import CommitmentError
+from coordinator.scheduling.pricing.certificate import check_terms
+from coordinator.scheduling.pricing.result import Terms
 
 RESULT, RESULT_KEY = "day_ahead_result", b"result/"
 RESULTS_AHEAD_MAX = 7

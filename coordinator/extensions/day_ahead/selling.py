@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.pricing.result import Bid, Priced
-from coordinator.commitment.pricing.step import bids_of
-from coordinator.commitment.reserves import Holder
 from coordinator.extensions.day_ahead.books import Models, names_of
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.pricing.result import Bid, Priced
+from coordinator.scheduling.pricing.step import bids_of
+from coordinator.scheduling.reserves import Holder
 
 
 def offers_to_register(day: RegionDay, site_of: Mapping[str, str]) -> tuple[list[Bid], list[Holder]]:

@@ -15,12 +15,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cache, lru_cache, partial
 
-from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.model import SECONDS_PER_HOUR
-from coordinator.commitment.pricing.availability import missing_reserve_in_v5_w, missing_reserve_w
-from coordinator.commitment.pricing.result import Position
-from coordinator.commitment.pricing.settlement import Payment, payments, reserve_bill_micro, reserve_refunds_micro
-from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.extensions.day_ahead.books import (
     DUE_KEY,
     PLAN_KEY,
@@ -50,6 +44,12 @@ from coordinator.interval.statements.shipments import Cargo, Shipment, within_in
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
+from coordinator.scheduling.costs import shares_micro
+from coordinator.scheduling.model import SECONDS_PER_HOUR
+from coordinator.scheduling.pricing.availability import missing_reserve_in_v5_w, missing_reserve_w
+from coordinator.scheduling.pricing.result import Position
+from coordinator.scheduling.pricing.settlement import Payment, payments, reserve_bill_micro, reserve_refunds_micro
+from coordinator.scheduling.pricing.sold_power import SoldPower
 from topology.grid import ELECTRICITY
 
 _LINES_PER_EVENT = 100

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.pricing.sold_power import sold_ranges_w
 from coordinator.extensions.day_ahead.books import NEW_SHARES_KEY, SHARES_EVENT, DayAhead, DayPlan
 from coordinator.extensions.day_ahead.registering import check_connection
 from coordinator.extensions.day_ahead.reserve import declared_w
@@ -15,6 +14,7 @@ from coordinator.interval.statements.responders import PlannedShare, PlannedShar
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import Context
+from coordinator.scheduling.pricing.sold_power import sold_ranges_w
 from topology.grid import Terminal, terminal_site
 from topology.pickup import LARGEST_SHARE, Responder, running_responders, shares_in_force
 

@@ -12,12 +12,12 @@ from dataclasses import dataclass, replace
 from statistics import median_low
 from typing import Any, NamedTuple
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import NO_LIMIT_W, Output
-from coordinator.commitment.turn import MessageError
-from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.market.offers import MarketRules, Offer, Step
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import NO_LIMIT_W, Output
+from coordinator.scheduling.turn import MessageError
 
 _MARGIN_W = 200
 """A stand-in may leave the expected trade by this much at the expected price, so that it can set that price."""

@@ -13,23 +13,23 @@ from copy import copy
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.programs.shares import stated_shares
-from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
-from coordinator.commitment.stage import Planned, Say, quiet, region_stage
-from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.extensions.day_ahead.day_grids import ComingGrids, DayGrids
 from coordinator.extensions.day_ahead.stand_ins import Expectation, StandIns, Trade, borders
-from coordinator.interval.party.changed_grid import with_feeders
-from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.validator.changed_grid import with_feeders
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.errors import CertificateError, ProtocolError, RoundLimitError
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.pricing.blocks import TOLERANCE_W
+from coordinator.scheduling.programs.shares import stated_shares
+from coordinator.scheduling.rehearsal import Rehearsal, Rehearsed, step_table
+from coordinator.scheduling.stage import Planned, Say, quiet, region_stage
+from coordinator.scheduling.turn import MessageError
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import Feeder
 

@@ -12,17 +12,6 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 
-from coordinator.commitment.bands import Band, within
-from coordinator.commitment.costs import (
-    as_operated,
-    cost_micro_per_h,
-    day_cost_micro,
-    shares_micro,
-    switching_costs_micro,
-)
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output
-from coordinator.commitment.pricing.settlement import amount_micro
-from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.extensions.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
 from coordinator.extensions.day_ahead.calls import INDIFFERENT_MICRO_PER_MWH, called_intervals
 from coordinator.interval.statements.pools import PoolPart, signed_shares_micro
@@ -30,6 +19,17 @@ from coordinator.interval.statements.sites import Site
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.near_bounds import own_tolerance_w
 from coordinator.market.offers import MOST_MISS_W
+from coordinator.scheduling.bands import Band, within
+from coordinator.scheduling.costs import (
+    as_operated,
+    cost_micro_per_h,
+    day_cost_micro,
+    shares_micro,
+    switching_costs_micro,
+)
+from coordinator.scheduling.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output
+from coordinator.scheduling.pricing.settlement import amount_micro
+from coordinator.scheduling.pricing.sharing import planned_uplift_micro
 from topology.grid import ELECTRICITY
 
 DELIVERED_PERCENT = 90

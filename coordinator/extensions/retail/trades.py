@@ -18,7 +18,7 @@ from functools import partial
 
 import numpy as np
 
-from coordinator.escrow.ledger.money import money
+from coordinator.escrow.chain.money import money
 from coordinator.extensions.contracts.chain.books import PASSED, Contract, RegionContracts
 from coordinator.extensions.contracts.chain.grants import grants_of
 from coordinator.extensions.contracts.chain.payments import billed_parts

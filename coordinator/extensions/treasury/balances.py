@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
-from coordinator.escrow.ledger.books import HubLedger
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.chain.books import HubLedger
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.protocol.renetting import collateral_owner
 from coordinator.escrow.protocol.types import HUB, NEUTRAL
 from coordinator.interval.chain.hub_books import HubIntervals

@@ -26,8 +26,8 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 from coordinator.consensus.validators import ValidatorSet
-from coordinator.escrow.ledger.books import HubLedger
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB
+from coordinator.escrow.chain.books import HubLedger
+from coordinator.escrow.chain.handlers import ESCROW_GROUP, ESCROW_HUB
 from coordinator.escrow.protocol.admission import exposure
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import takes_part

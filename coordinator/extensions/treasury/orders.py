@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from coordinator.escrow.ledger.approving import PAYMENT
-from coordinator.escrow.ledger.handlers import REPLAY, NewRegion, RegionChange, Replay
+from coordinator.escrow.chain.approving import PAYMENT
+from coordinator.escrow.chain.handlers import REPLAY, NewRegion, RegionChange, Replay
 from coordinator.extensions.contracts import remittances
 from coordinator.extensions.contracts.chain import CONTRACTS
 from coordinator.extensions.treasury.bank import BANK_PAYMENT, BankPayment

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region import RegionIntervals, recovery
 from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
@@ -23,6 +22,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Int64, Record
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.view import Context, View
+from coordinator.scheduling.costs import shares_micro
 
 SURPLUS = "surplus"
 SURPLUS_EVENT = "surplus_paid"

@@ -15,8 +15,7 @@ import struct
 from collections import Counter
 from collections.abc import Sequence
 
-from coordinator.commitment.costs import shares_micro
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.escrow.protocol.admission import exposure
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import open_netting
@@ -25,6 +24,7 @@ from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, LEGS_MAX, Leg
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.groups import LARGER_GROUP
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.costs import shares_micro
 
 DEBT_KEY = b"suspension_debt/"
 _PAIR = struct.Struct(">II")

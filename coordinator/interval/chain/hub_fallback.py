@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from coordinator.commitment.pricing.result import Border
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.coupling.wire import HUB, parse
 from coordinator.market.errors import ProtocolError
+from coordinator.scheduling.pricing.result import Border
 from protos.gridaccord.v1 import coupling_pb2 as pb
 
 _NO_EXCHANGE = pb.BoundaryInjection(intervals=[pb.IntervalInjection()]).SerializeToString()

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.stuck import stuck_rows
 from coordinator.interval.metering.counting import Counting
 from coordinator.interval.statements.schedules import Stuck, scheduled_wh
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.costs import shares_micro
 
 _WHOLE_PERCENT = 90
 """A register that shows this much of its schedule is taken to have counted for the whole interval."""

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int128, Record
+from coordinator.scheduling.costs import shares_micro
 from topology.grid import ELECTRICITY, LINK_LOSSES
 
 KINDS_THAT_GIVE_BACK = ("battery", "storage", "tank")

@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import ClassVar, NamedTuple
 
-from coordinator.commitment.pricing import result
-from coordinator.commitment.pricing.settlement import amount_micro, net_refunds_micro, worth_of_part, worth_of_reserve
-from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.scheduling.pricing import result
+from coordinator.scheduling.pricing.settlement import amount_micro, net_refunds_micro, worth_of_part, worth_of_reserve
+from coordinator.scheduling.pricing.sold_power import SoldPower
 
 REFUND_MAX_MICRO = 2**48
 """With this limit, the refunds of all regions stay within int64."""

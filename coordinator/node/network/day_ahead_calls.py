@@ -7,10 +7,6 @@ from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from contextlib import suppress
 from itertools import batched
 
-from coordinator.commitment.model import Assets
-from coordinator.commitment.pricing.availability import Derate
-from coordinator.commitment.pricing.result import Bid
-from coordinator.commitment.reserves import Holder
 from coordinator.extensions.day_ahead import board, books
 from coordinator.extensions.day_ahead.board import Board, Leave, Post, Rounds, round_key
 from coordinator.extensions.day_ahead.books import (
@@ -29,6 +25,10 @@ from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.scheduling.model import Assets
+from coordinator.scheduling.pricing.availability import Derate
+from coordinator.scheduling.pricing.result import Bid
+from coordinator.scheduling.reserves import Holder
 
 _INSTRUCTIONS_AT_ONCE = 10_000
 _LOOK_S = 0.1

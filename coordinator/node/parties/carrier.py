@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import KeyRing, Signer
-from coordinator.escrow.ledger.chains import BOUNDARIES_MAX, ProvenEntry
+from coordinator.escrow.chain.chains import BOUNDARIES_MAX, ProvenEntry
 from coordinator.escrow.protocol.types import RegionName
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import LETTER_TO_PARENT, Mail, parent_mail
@@ -26,15 +26,15 @@ from coordinator.ledger.formats.codec import Height, Record
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import BlockContext, Context, Records
 from coordinator.ledger.storage.store import Store
-from coordinator.node.api.queries import Queries
-from coordinator.node.between.own_transactions import OwnTransactions
-from coordinator.node.between.turns import Absent
-from coordinator.node.chain.host import ChainHost
+from coordinator.node.cross_chain.own_transactions import OwnTransactions
+from coordinator.node.cross_chain.turns import Absent
+from coordinator.node.hosting.host import ChainHost
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client, client_of
 from coordinator.node.network.transport import CUT
 from coordinator.node.network.waiting import first_error
 from coordinator.node.parties.requests import sign_request
+from coordinator.node.services.queries import Queries
 from coordinator.node.setup.errors import PeerRefused, ServiceError
 from coordinator.node.setup.home import ChainSettings, PeerSettings
 from coordinator.node.setup.identity import Credentials, authorities_for, server_name

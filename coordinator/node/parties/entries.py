@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import product
 
-from coordinator.escrow.ledger.money import money_key
+from coordinator.escrow.chain.money import money_key
 from coordinator.extensions.contracts.chain import books as contracts
 from coordinator.extensions.contracts.origin import Certificates
 from coordinator.extensions.contracts.terms import RENT

@@ -18,8 +18,7 @@ from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import (
+from coordinator.ledger.proofs.proof_file import (
     FORMAT,
     Entry,
     ProofFile,
@@ -27,7 +26,8 @@ from coordinator.ledger.verification.proof_file import (
     proven_finality,
     proven_header,
 )
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
+from coordinator.ledger.storage.store import Store
 from coordinator.node.parties.entries import own_keys
 from coordinator.node.parties.requests import Page
 from coordinator.runtime import runtime

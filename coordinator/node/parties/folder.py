@@ -12,8 +12,8 @@ from typing import Annotated
 
 from pydantic import Field
 
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.home import Key
 from coordinator.node.setup.identity import Credentials

@@ -22,15 +22,15 @@ from coordinator.interval.chain.region.feeder_books import feeder_mail, feeder_o
 from coordinator.interval.chain.region.letters import FEEDER_LETTER, FromFeeder, open_feeder_letter
 from coordinator.interval.statements.letters import Letter
 from coordinator.ledger.errors import InvalidTransaction
-from coordinator.node.api.confirming import not_confirmed
-from coordinator.node.api.queries import Queries
-from coordinator.node.api.server import LEDGER_SERVICE
-from coordinator.node.between.own_transactions import OwnTransactions
-from coordinator.node.chain.host import ChainHost
+from coordinator.node.cross_chain.own_transactions import OwnTransactions
+from coordinator.node.hosting.host import ChainHost
 from coordinator.node.network.access import Bucket, Malformed, tolerant
 from coordinator.node.parties.carrier import Awaited, is_news, may_leave, prove_letter
 from coordinator.node.parties.requests import checked_request
 from coordinator.node.parties.service import REQUEST_BYTES_MAX, count_call, refusing
+from coordinator.node.services.confirming import not_confirmed
+from coordinator.node.services.queries import Queries
+from coordinator.node.services.server import LEDGER_SERVICE
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
 from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb

@@ -11,8 +11,8 @@ from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
-from coordinator.ledger.verification.proof_file import decode_proof_file, proven_header
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.proof_file import decode_proof_file, proven_header
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.network.client import Client
 from coordinator.node.parties.excerpts import Excerpt, join_pages
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, sign_request

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Reading
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
+from coordinator.ledger.proofs.proof_file import Found, Range
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import Found, Range
 from coordinator.runtime import runtime
 
 

@@ -22,16 +22,16 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.transaction import decode_transaction
 from coordinator.ledger.machine.approvals import APPROVERS
 from coordinator.ledger.machine.state import ACCEPT, LedgerState
+from coordinator.ledger.proofs.proof_file import Found, ProofFile, proof_of_receipt
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import Found, ProofFile, proof_of_receipt
-from coordinator.node.api.confirming import confirm_state
-from coordinator.node.api.queries import Queries
-from coordinator.node.api.server import LEDGER_SERVICE, LedgerService
-from coordinator.node.chain.host import ChainHost
+from coordinator.node.hosting.host import ChainHost
 from coordinator.node.network.access import Bucket, Malformed, Trust, tolerant
 from coordinator.node.network.sockets import sockets
 from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, authenticate
+from coordinator.node.services.confirming import confirm_state
+from coordinator.node.services.queries import Queries
+from coordinator.node.services.server import LEDGER_SERVICE, LedgerService
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
 from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb

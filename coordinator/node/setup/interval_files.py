@@ -23,8 +23,8 @@ from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_ties import first_tie_rules
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.party.hub_party import HubKnowledge
-from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.validator.hub_party import HubKnowledge
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import parameter

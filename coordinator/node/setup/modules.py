@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from importlib.metadata import entry_points
 
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.extensions.contracts.chain import CONTRACTS
 from coordinator.extensions.contracts.origin import ORIGIN
 from coordinator.extensions.day_ahead.board import DAY_AHEAD_HUB
@@ -16,13 +16,13 @@ from coordinator.extensions.day_ahead.module import DAY_AHEAD
 from coordinator.extensions.retail.consent import CONSENT
 from coordinator.extensions.retail.module import SUPPLY
 from coordinator.extensions.treasury.module import TREASURY
-from coordinator.format2.predecessor import PREDECESSOR
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import INTERVAL_REGION
 from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
+from coordinator.migration.predecessor import PREDECESSOR
 from coordinator.node.setup.first_approvers import FIRST_APPROVERS
 
 GROUP = "gridaccord.modules"

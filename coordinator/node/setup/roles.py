@@ -23,8 +23,8 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, Field
 
 from coordinator.consensus.validators import max_faulty
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
-from coordinator.escrow.ledger.region_section import OPENERS_MAX
+from coordinator.escrow.chain.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.chain.region_section import OPENERS_MAX
 from coordinator.escrow.protocol.books import shortest_window_blocks
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.setup.feeder_cards import ParentCard

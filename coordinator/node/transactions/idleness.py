@@ -18,8 +18,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from coordinator.escrow.ledger.finalized import hub_books
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.finalized import hub_books
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.escrow.protocol.books import HubBooks
 from coordinator.escrow.protocol.types import Kind
 from coordinator.extensions.day_ahead.board import Board

@@ -29,7 +29,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction, Transactio
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.proofs import decode_event_proof
+from coordinator.ledger.proofs.proofs import decode_event_proof
 from coordinator.settings.chains import Pace
 
 LINGER_S = 0.5

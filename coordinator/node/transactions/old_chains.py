@@ -9,9 +9,9 @@ This is no rule of the chain. Blocks from before the stop can hold any transacti
 
 from __future__ import annotations
 
-from coordinator.escrow.ledger.finalized import hub_books
-from coordinator.escrow.ledger.handlers import PROOF_KINDS
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.finalized import hub_books
+from coordinator.escrow.chain.handlers import PROOF_KINDS
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.gates import are_offers_final
 from coordinator.interval.chain.region.sealing import OPEN

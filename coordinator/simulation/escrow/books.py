@@ -33,7 +33,7 @@ from coordinator.escrow.protocol.types import NEUTRAL, Leg
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.codec import Hash, Record, Size
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
-from coordinator.ledger.verification.proofs import decode_event_proof, verify_event
+from coordinator.ledger.proofs.proofs import decode_event_proof, verify_event
 from coordinator.simulation.application import EVENT_KIND, Operations
 from coordinator.simulation.escrow.invariants import HubObservation, RegionObservation
 

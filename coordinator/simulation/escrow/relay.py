@@ -11,7 +11,7 @@ from coordinator.consensus.certificate import Certificate
 from coordinator.escrow.protocol.types import Closed, Decided, Opened, decode_event
 from coordinator.ledger.formats.history import MemoryNodes, prove_leaf
 from coordinator.ledger.machine.boundary import Boundary
-from coordinator.ledger.verification.proofs import EventProof
+from coordinator.ledger.proofs.proofs import EventProof
 from coordinator.simulation.application import ChainState, Operations, decode_operations, receipts
 from coordinator.simulation.chain import Chain
 from coordinator.simulation.escrow.books import (

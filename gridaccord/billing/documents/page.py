@@ -15,7 +15,7 @@ from jinja2 import Environment, StrictUndefined, Template
 from markupsafe import Markup, escape
 
 from coordinator.extensions.retail.consent import Link
-from coordinator.ledger.verification.proof_file import ProofFile
+from coordinator.ledger.proofs.proof_file import ProofFile
 from gridaccord.billing.documents.chart import HEIGHT
 from gridaccord.billing.documents.content import Content, Phrase, Text
 from gridaccord.billing.documents.links import TOKEN, code_of, signer_of, stored_token

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from coordinator.extensions.retail.books import PREFIX, invoice_key
 from coordinator.extensions.retail.records import Invoice
+from coordinator.ledger.proofs.proof_file import ProofFile, proof_of_entries
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import ProofFile, proof_of_entries
 from gridaccord.ledgers import verify
 from gridaccord.ledgers.proofs import with_statement
 

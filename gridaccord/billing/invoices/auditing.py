@@ -7,8 +7,8 @@ from coordinator.extensions.retail.pricing import Pricing, Usage
 from coordinator.extensions.retail.records import Invoice, Run
 from coordinator.extensions.retail.usage import month_usage
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.proofs.audit_report import Finding
 from coordinator.ledger.storage.reading_store import StoredReadings
-from coordinator.ledger.verification.audit_report import Finding
 from gridaccord.ledgers.ledger_blocks import replay
 from gridaccord.ledgers.run_ledgers import ChainFile, stored_view
 

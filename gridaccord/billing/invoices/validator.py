@@ -17,12 +17,12 @@ from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_V
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
-from coordinator.node.api.submitting import reply_of
-from coordinator.node.between.lifting import lift
-from coordinator.node.between.own_transactions import OwnTransactions
-from coordinator.node.chain.host import ChainHost
-from coordinator.node.chain.invoicing import Invoicing
+from coordinator.node.cross_chain.lifting import lift
+from coordinator.node.cross_chain.own_transactions import OwnTransactions
+from coordinator.node.hosting.host import ChainHost
+from coordinator.node.hosting.invoicing import Invoicing
 from coordinator.node.network.waiting import first_error
+from coordinator.node.services.submitting import reply_of
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log

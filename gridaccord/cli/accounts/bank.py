@@ -14,7 +14,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.escrow.chain.registration import is_hub, member_section
 from coordinator.extensions.treasury.balances import HUB_ACCOUNT
 from coordinator.extensions.treasury.bank import (
     ALREADY_RECORDED,
@@ -30,10 +30,10 @@ from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, RegionInt
 from coordinator.ledger.machine.accounts import QUORUM, asset_of
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import CENT_MICRO, MICRO
-from coordinator.node.api.member_alerts import dispute_alerts
 from coordinator.node.network.client import Client
 from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import RemoteRegion
+from coordinator.node.services.member_alerts import dispute_alerts
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.mirror_files import check_not_replaced

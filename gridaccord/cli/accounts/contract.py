@@ -17,7 +17,7 @@ from zoneinfo import available_timezones
 import typer
 from rich.table import Table
 
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.extensions.contracts.baseline import baseline_wh
 from coordinator.extensions.contracts.chain import END, Contract, End, RegionContracts, id_of, signer_for
 from coordinator.extensions.contracts.chain.beginning import needed_parties

@@ -14,8 +14,8 @@ from typing import Annotated, Any
 import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.approving import payment_order
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.approving import payment_order
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.escrow.protocol.types import SettlementId
 from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.region import NAME as REGION_MODULE
@@ -25,10 +25,10 @@ from coordinator.ledger.machine.agreements import Proposal, proposals
 from coordinator.ledger.machine.approvals import ORDER, instructions
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.api.proving import verify_receipt
-from coordinator.node.between.paying import Payment, hub_of, is_done, payment, refusal, settlements_in, sign_payment
+from coordinator.node.cross_chain.paying import Payment, hub_of, is_done, payment, refusal, settlements_in, sign_payment
 from coordinator.node.network.client import Client
 from coordinator.node.network.mirror_calls import await_mirror
+from coordinator.node.services.proving import verify_receipt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes

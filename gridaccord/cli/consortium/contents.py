@@ -10,8 +10,8 @@ from google.protobuf.message import Message
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.escrow.ledger import handlers as escrow
-from coordinator.escrow.ledger.chains import Fork
+from coordinator.escrow.chain import handlers as escrow
+from coordinator.escrow.chain.chains import Fork
 from coordinator.extensions.contracts.origin import Claim, Reissue, Transfer
 from coordinator.extensions.contracts.remittances import Allowance, Remittance
 from coordinator.extensions.day_ahead.books import Derates, Instructions, Release

@@ -16,9 +16,9 @@ from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
 from coordinator.interval.chain.region.feeder_books import parent_of
-from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
-from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
+from coordinator.interval.validator.changed_grid import ChangedGrid, changed_grid
+from coordinator.interval.validator.own_grid import Version, without_secret
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import feeder_knowledge, files_of_region, read_own_grid, read_terms

@@ -11,7 +11,6 @@ from typing import Annotated, Literal
 
 from pydantic import AliasChoices, AwareDatetime, Field, model_validator
 
-from coordinator.interval.party.changed_grid import ChangedGrid, lines_of
 from coordinator.interval.statements.grids import (
     ID_BYTES_MAX,
     NAME_BYTES_MAX,
@@ -20,6 +19,7 @@ from coordinator.interval.statements.grids import (
     Limits,
     ReactiveChange,
 )
+from coordinator.interval.validator.changed_grid import ChangedGrid, lines_of
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion

@@ -12,11 +12,11 @@ from typing import Annotated
 import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.registration import region_section
-from coordinator.format2.closing import MigrationError
-from coordinator.format2.successor import Successor, successor_of
+from coordinator.escrow.chain.registration import region_section
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit import audit
+from coordinator.migration.closing import MigrationError
+from coordinator.migration.successor import Successor, successor_of
 from coordinator.node.setup.certificates import AUTHORITY, HOLDERS, record_issued
 from coordinator.node.setup.home import Home, make_private
 from coordinator.node.setup.members import describe_member

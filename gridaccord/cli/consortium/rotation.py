@@ -12,14 +12,14 @@ from functools import partial
 import typer
 
 from coordinator.consensus.signing import Signer
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
 from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token
-from coordinator.node.between.paying import hub_of
+from coordinator.node.cross_chain.paying import hub_of
 from coordinator.node.network.client import Client
 from coordinator.node.setup.certificates import CERTIFICATE_DAYS, can_certify_itself, renew_own
 from coordinator.node.setup.errors import CallFailed

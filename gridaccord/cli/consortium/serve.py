@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from google.protobuf.message import Message
 
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.interval.chain.region import NAME as REGION_MODULE
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import BEST
@@ -160,7 +160,7 @@ async def _ready(client: Client, home: Home) -> None:
 
 def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
     """Return why a node is not ready, or an empty string."""
-    from coordinator.node.between.registering import regions_of
+    from coordinator.node.cross_chain.registering import regions_of
     from coordinator.node.setup.founding.outlines import read_outlines
 
     for chain in reply.chains:

@@ -14,8 +14,8 @@ from pathlib import Path
 from cryptography import x509
 
 from coordinator.consensus.validators import quorum
-from coordinator.escrow.ledger.books import REGION
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.books import REGION
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
 from coordinator.node.network.client import Client, run

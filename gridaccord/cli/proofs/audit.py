@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.escrow.chain.registration import is_hub, member_section
 from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.machine.genesis import Format2Genesis
+from coordinator.ledger.proofs.audit import AuditReport, Finding
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store, read_genesis
-from coordinator.ledger.verification.audit import AuditReport, Finding
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
-from coordinator.node.between.differences import Difference
+from coordinator.node.cross_chain.differences import Difference
 from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.ledgers.reconciliation import differences_of, hub_ledger

@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
+from coordinator.ledger.proofs.proof_file import decode_proof_file, recertified
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import decode_proof_file, recertified
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from gridaccord.ledgers import verify
 from gridaccord.ledgers.proofs import as_invalid_proof
 from gridaccord.ledgers.run_ledgers import ChainFile, chain_files

@@ -20,8 +20,7 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.genesis import Format2Identity
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import (
+from coordinator.ledger.proofs.proof_file import (
     Found,
     ProofFile,
     Range,
@@ -29,7 +28,8 @@ from coordinator.ledger.verification.proof_file import (
     proof_of_receipt,
     transaction_of,
 )
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
+from coordinator.ledger.storage.store import Store
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.series import ranges_of
 from gridaccord.ledgers import verify

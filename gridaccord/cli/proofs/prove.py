@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.proofs.proof_file import ProofFile
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import ProofFile
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import ALL_INTERVALS
 from gridaccord.cli.accounts.party import read_excerpt

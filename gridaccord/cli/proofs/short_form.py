@@ -13,8 +13,8 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.ledger.storage.store import Store
-from coordinator.node.api.proving import verify_account, verify_receipt
 from coordinator.node.network.client import Client
+from coordinator.node.services.proving import verify_account, verify_receipt
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import chain_of, with_client
 from gridaccord.cli.proofs.provable import prove_from

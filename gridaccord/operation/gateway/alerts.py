@@ -7,8 +7,8 @@ from collections.abc import Collection
 from datetime import UTC, datetime
 from pathlib import Path
 
-from coordinator.node.api.alerts import Alert, Kind
-from coordinator.node.api.gateway_alerts import left_running, write_gateway_alerts
+from coordinator.node.services.alerts import Alert, Kind
+from coordinator.node.services.gateway_alerts import left_running, write_gateway_alerts
 from coordinator.node.setup.log import Log
 from gridaccord_base.text import some_of
 

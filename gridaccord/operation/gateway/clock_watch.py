@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from coordinator.ledger.errors import StoreError
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from gridaccord.operation.gateway.alerts import Alerts, when
 
 _LOOK_S = 10

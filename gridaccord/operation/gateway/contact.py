@@ -8,8 +8,8 @@ from __future__ import annotations
 import time
 
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.api.alerts import Kind
-from coordinator.node.api.gateway_alerts import RECONNECT_S
+from coordinator.node.services.alerts import Kind
+from coordinator.node.services.gateway_alerts import RECONNECT_S
 from coordinator.node.setup.log import Log
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.region_copy import RegionCopy

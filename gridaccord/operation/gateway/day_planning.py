@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from gridaccord.operation import codes

@@ -29,8 +29,8 @@ from coordinator.interval.statements.signed import Statement
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import event_proof
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.log import Log
 from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Unsteerable, problem_of

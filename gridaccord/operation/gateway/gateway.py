@@ -18,9 +18,9 @@ from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
-from coordinator.node.api.gateway_alerts import ALERTS_FILE
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
+from coordinator.node.services.gateway_alerts import ALERTS_FILE
 from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import Home

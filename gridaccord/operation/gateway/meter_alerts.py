@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping
 
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord_base.text import some_of
 

@@ -14,7 +14,6 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.extensions.day_ahead.books import DERATES, RELEASE, Derates, Release
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFERS
@@ -28,10 +27,11 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.machine import accounts
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import CENT_MICRO, MarketRules
-from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
+from coordinator.scheduling.pricing.availability import Derate
 from gridaccord.ledgers.node_ledger import RegionLedger, interval_at
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.bidding.bidding import Bidding

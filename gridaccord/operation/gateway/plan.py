@@ -16,8 +16,8 @@ from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.grids import FOREVER_S
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import LOAD
-from coordinator.node.api.alerts import Kind
-from coordinator.node.between.paying import hub_of
+from coordinator.node.cross_chain.paying import hub_of
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import GRID, LATER_TERMS, Home
 from coordinator.node.setup.interval_files import files_of_region, grid_file

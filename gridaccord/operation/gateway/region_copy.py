@@ -27,9 +27,9 @@ from coordinator.ledger.formats.state_tree import StateTree, tree_of
 from coordinator.ledger.machine.readings import ReadingIndex
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.files import install_replacement, write_replacement
-from coordinator.node.api.excerpt import DAY_S, Excerpt
 from coordinator.node.network.node_calls import OwnNode
 from coordinator.node.network.waiting import Notice, first_of
+from coordinator.node.services.excerpt import DAY_S, Excerpt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log

@@ -22,13 +22,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from coordinator.commitment.model import Output
 from coordinator.interval.statements.connection_limits import LimitOrder
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.storage.database import open_sqlite, transaction, translate_errors
+from coordinator.scheduling.model import Output
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("gateway")

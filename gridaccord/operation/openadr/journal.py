@@ -12,7 +12,7 @@ import shutil
 from pathlib import Path
 
 from coordinator.ledger.storage.files import sync_file
-from coordinator.node.api.alerts import FREE_BYTES
+from coordinator.node.services.alerts import FREE_BYTES
 from gridaccord.operation.openadr.requests import Json, Problem
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text

@@ -7,12 +7,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
-from coordinator.commitment.bands import held_intervals, tight_intervals
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Assets
-from coordinator.commitment.programs.feasibility import is_possible
-from coordinator.commitment.programs.shares import stated_shares
-from coordinator.commitment.stage import Say
 from coordinator.extensions.day_ahead.books import DayAhead, DayPlan, Models, PlanPrices, names_of
 from coordinator.extensions.day_ahead.day_grids import DayGrids
 from coordinator.extensions.day_ahead.results import MARKET_INTERVALS_MAX
@@ -21,15 +15,21 @@ from coordinator.extensions.day_ahead.talking import Outcome, talk
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
-from coordinator.interval.party.added_sites import Occupancy
-from coordinator.interval.party.own_grid import OwnGrid, Version
 from coordinator.interval.statements.grids import FOREVER_S
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.added_sites import Occupancy
+from coordinator.interval.validator.own_grid import OwnGrid, Version
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.day_ahead_calls import (
     Talk,
 )
+from coordinator.scheduling.bands import held_intervals, tight_intervals
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Assets
+from coordinator.scheduling.programs.feasibility import is_possible
+from coordinator.scheduling.programs.shares import stated_shares
+from coordinator.scheduling.stage import Say
 from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.feeders import (

@@ -10,17 +10,17 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from coordinator.commitment.model import MILLION, Assets, Output
-from coordinator.commitment.rehearsal import step_table
-from coordinator.commitment.stage import Say
 from coordinator.extensions.day_ahead.books import DayAhead, FeederDay, Models, names_of
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import Parent
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.feeder_bid import FeederMarket
+from coordinator.interval.validator.region_party import RegionKnowledge
+from coordinator.market.feeders.bid import FeederMarket
 from coordinator.market.offers import Offer
 from coordinator.node.setup.interval_files import feeder_knowledge
+from coordinator.scheduling.model import MILLION, Assets, Output
+from coordinator.scheduling.rehearsal import step_table
+from coordinator.scheduling.stage import Say
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import DayInPlanning, Request
 from gridaccord.operation.planning.new_lines import AgreedLines

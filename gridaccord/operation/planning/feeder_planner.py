@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import PREFIX
 from coordinator.interval.chain.region.feeder_books import PARENT_KEY, parent_of
@@ -13,6 +12,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.node.network.day_ahead_calls import read_day_ahead, register, register_feeder
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Request, Result

@@ -11,12 +11,12 @@ from functools import cached_property, partial
 from pathlib import Path
 
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.commitment.bands import begun
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Effort, State
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.market.offers import Offer, OfferBook, build_book
+from coordinator.scheduling.bands import begun
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Effort, State
 from gridaccord.inputs.variants.co2_limit import check_emits
 from gridaccord.operation.planning.new_lines import AgreedLines
 from gridaccord.operation.planning.resampling import resampled

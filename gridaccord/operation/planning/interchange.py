@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Assets
 from coordinator.market.offers import Offer, Step
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Assets
 from gridaccord.operation.planning.forecast import RegionForecast
 from gridaccord.operation.planning.new_lines import AgreedLines
 from gridaccord_base.errors import GridAccordError

@@ -6,10 +6,10 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 
-from coordinator.interval.party.changed_grid import lines_of
-from coordinator.interval.party.changed_public import ends_of_links, ends_of_ties
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits
+from coordinator.interval.validator.changed_grid import lines_of
+from coordinator.interval.validator.changed_public import ends_of_links, ends_of_ties
+from coordinator.interval.validator.region_party import RegionKnowledge
 from gridaccord.scenario.cases import MarketInterval
 from topology.grid import Branch, Case, Grid, Ratings
 from topology.regions import Interconnection, link_name, tie_name

@@ -12,7 +12,6 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import cached_property
 
-from coordinator.commitment.stage import Say, quiet
 from coordinator.extensions.day_ahead import board, books
 from coordinator.extensions.day_ahead.books import DayAhead, DayPlan
 from coordinator.extensions.day_ahead.results import binding_sales
@@ -26,7 +25,6 @@ from coordinator.ledger.formats.records import PARAMETER, PROTOCOL
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
-from coordinator.node.api.excerpt import OF_HUB
 from coordinator.node.network.day_ahead_calls import (
     HubRounds,
     read_day_ahead,
@@ -36,11 +34,13 @@ from coordinator.node.network.day_ahead_calls import (
     talk_alone,
 )
 from coordinator.node.network.node_calls import NodeCalls, OwnNode
+from coordinator.node.services.excerpt import OF_HUB
 from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import FIRST_TERMS
 from coordinator.node.setup.trading import check_trading
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation import codes

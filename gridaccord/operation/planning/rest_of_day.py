@@ -9,15 +9,15 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from itertools import groupby
 
-from coordinator.commitment.bands import begun
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Assets, Plan, Unit
-from coordinator.commitment.stage import Say
 from coordinator.extensions.day_ahead.books import DayAhead, DayPlan, Instruction, Models, names_of
 from coordinator.extensions.day_ahead.selling import with_registered
 from coordinator.extensions.day_ahead.talking import Outcome
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.day_ahead_calls import Talk
+from coordinator.scheduling.bands import begun
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Assets, Plan, Unit
+from coordinator.scheduling.stage import Say
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request
 from gridaccord.operation.planning.states import FirstStates

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.model import Assets, Output, Powers, Store, Unit
 from coordinator.extensions.day_ahead.books import Models
-from coordinator.interval.party.changed_grid import changed_grid, lines_of
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import BranchChange, GridChange
+from coordinator.interval.validator.changed_grid import changed_grid, lines_of
+from coordinator.interval.validator.region_party import RegionKnowledge
+from coordinator.scheduling.model import Assets, Output, Powers, Store, Unit
 from gridaccord.scenario.cases import MarketInterval
 from topology.dc import DcNetwork
 from topology.grid import Case

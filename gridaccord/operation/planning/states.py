@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from actors.fleet.storage import UNITS_PER_WH, stored_after
-from coordinator.commitment.model import MILLION, Assets, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.model import MILLION, Assets, State, Unit
 from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.forecast import Forecast

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.changes import MarketTerms
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork

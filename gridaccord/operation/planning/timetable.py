@@ -11,9 +11,9 @@ from zoneinfo import ZoneInfo
 
 from pydantic import Field, field_validator, model_validator
 
-from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX, Effort
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.model import DEFAULT_NODES, GAP_MAX, NODES_MAX, Effort
 from gridaccord.operation.planning.forecast import Forecast, read_priced_case
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from statistics import median_low
 
-from coordinator.commitment.model import Assets
-from coordinator.commitment.pricing.last_resort import missed_intervals
 from coordinator.extensions.day_ahead.stand_ins import Trade
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.model import Assets
+from coordinator.scheduling.pricing.last_resort import missed_intervals
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.forecast import RegionForecast
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY

@@ -7,11 +7,6 @@ from dataclasses import replace
 
 from actors.fleet.production import costs_per_h, per_mwh
 from actors.fleet.roles import Identity
-from coordinator.commitment.bands import bands
-from coordinator.commitment.costs import as_operated, store_costs_micro_per_h, switches, switching_costs_micro
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Output, Store
-from coordinator.commitment.pricing.result import Priced
 from coordinator.extensions.contracts.baseline import baseline_wh
 from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.extensions.contracts.origin import Certificates
@@ -22,6 +17,11 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.bands import bands
+from coordinator.scheduling.costs import as_operated, store_costs_micro_per_h, switches, switching_costs_micro
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Output, Store
+from coordinator.scheduling.pricing.result import Priced
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
 from topology.series import SECONDS_PER_HOUR

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.escrow.chain.chains import ProvenEntry
 from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.region import BILLED_EVENT, Billed, Paid
 from coordinator.interval.chain.region.charges import BILL, Reason

@@ -14,14 +14,14 @@ import numpy as np
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import parent_of
-from coordinator.interval.party.dispatch import Offered, offered
-from coordinator.interval.party.feeder_duty import feeder_rules
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.dispatch import Offered, offered
+from coordinator.interval.validator.feeder_duty import feeder_rules
 from coordinator.market.clearing import Clearing, Problem, first_limits, loss_and_voltage_prices
 from coordinator.market.errors import SolverError
-from coordinator.market.feeder_bid import Division, without_idle_outages
-from coordinator.market.feeder_points import PointsFeeder
-from coordinator.market.feeder_program import exporting
+from coordinator.market.feeders.bid import Division, without_idle_outages
+from coordinator.market.feeders.points import PointsFeeder
+from coordinator.market.feeders.program import exporting
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses

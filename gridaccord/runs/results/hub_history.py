@@ -14,12 +14,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.chain.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.extensions.day_ahead.results import RESULT, Result
 from coordinator.extensions.treasury.bank import BANK_PAYMENT
-from coordinator.format2.coupling import Couplings, nonce_topology
 from coordinator.interval.chain.before_v10.pools import is_current
 from coordinator.interval.chain.exchange_before_v10 import EXCHANGE_EVENT, AmountsDue
 from coordinator.interval.chain.hub_agreement import END_EVENT
@@ -30,10 +29,6 @@ from coordinator.interval.chain.hub_ties import TieRules, first_tie_rules, tie_r
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.sheets.books import POSTED_EVENT, Posted
-from coordinator.interval.party.changed_public import changed_public
-from coordinator.interval.party.fallback import fixed_injection_w
-from coordinator.interval.party.hub_duty import HubDuty
-from coordinator.interval.party.tree.audit import joined, regions_in
 from coordinator.interval.statements.decisions import (
     SUSPENDED,
     Agreed,
@@ -47,6 +42,10 @@ from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
+from coordinator.interval.validator.changed_public import changed_public
+from coordinator.interval.validator.fallback import fixed_injection_w
+from coordinator.interval.validator.hub_duty import HubDuty
+from coordinator.interval.validator.tree.audit import joined, regions_in
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.machine.state import Applied
@@ -58,6 +57,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
+from coordinator.migration.coupling import Couplings, nonce_topology
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, kept_blocks, read_blocks, replay

@@ -19,15 +19,15 @@ from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_genesis import read_penalties
 from coordinator.interval.chain.region import NAME as REGION
 from coordinator.interval.chain.region.feeder_books import PARENT
-from coordinator.interval.party.changed_public import changed_public, is_same_model
-from coordinator.interval.party.dispatch import offered
-from coordinator.interval.party.suspended_market import bus_prices, suspended_dispatch
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
 from coordinator.interval.statements.responders import responders_of
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import Interval
 from coordinator.interval.statements.voltages import FeederVoltages
+from coordinator.interval.validator.changed_public import changed_public, is_same_model
+from coordinator.interval.validator.dispatch import offered
+from coordinator.interval.validator.suspended_market import bus_prices, suspended_dispatch
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.rows.own_losses import first_losses, joined_losses
 from coordinator.market.coupling.session import other_limits, outage_limits

@@ -19,10 +19,10 @@ from actors.fleet.plan import PER_MILLE, PlannedStore
 from actors.fleet.production import honest_offers
 from actors.fleet.roles import Identity, registered_identities
 from actors.fleet.storage import UNITS_PER_WH, stored_and_spilled
-from coordinator.commitment.disclosure import RegionDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.disclosure import RegionDay
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
 from gridaccord.runs.runner.day_ahead import as_planned

@@ -12,7 +12,7 @@ from math import ceil
 from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.chain.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
 from coordinator.escrow.protocol.types import Event as EscrowEvent
 from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
@@ -31,7 +31,6 @@ from coordinator.extensions.day_ahead.history import DayAheadHistory
 from coordinator.extensions.day_ahead.settling import reserve_charges
 from coordinator.extensions.day_ahead.uplift import with_transfers
 from coordinator.extensions.treasury.surplus import SURPLUS_EVENT, PaidOut
-from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, LOSS_REFUND_EVENT, OFFER_KEY, ROOM_EVENT
 from coordinator.interval.chain.region.charges import BILL, Reason
@@ -45,8 +44,6 @@ from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, coun
 from coordinator.interval.chain.region.sites import has_former_sites
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT, UNSETTLED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
-from coordinator.interval.party.changed_grid import with_dc_losses
-from coordinator.interval.party.region_party import losses_of_feeders
 from coordinator.interval.statements.letters import Letter, OwnCurve
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.responders import PlannedShare, PlannedShares
@@ -58,6 +55,8 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Amount, Interval, Step, Topic
+from coordinator.interval.validator.changed_grid import with_dc_losses
+from coordinator.interval.validator.region_party import losses_of_feeders
 from coordinator.ledger.formats.codec import remembering
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
@@ -68,6 +67,7 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import first_height, snapshot_height
+from coordinator.migration import predecessor
 from coordinator.node.setup.modules import MODULES
 from gridaccord.ledgers.feeder_gaps import FeederGaps
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of

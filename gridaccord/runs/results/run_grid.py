@@ -13,11 +13,11 @@ from pathlib import Path
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import GRID_CHANGE, GRID_EVENT, RegionIntervals
 from coordinator.interval.chain.region import NAME as REGION
-from coordinator.interval.party.added_sites import Occupancy
-from coordinator.interval.party.own_grid import OwnGrid, Version, without_secret
 from coordinator.interval.statements.changes import MarketTerms
 from coordinator.interval.statements.grids import Announced, GridChange, Planned, changes_at
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.added_sites import Occupancy
+from coordinator.interval.validator.own_grid import OwnGrid, Version, without_secret
 from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import StoreError
-from coordinator.ledger.verification.audit import audit
+from coordinator.ledger.proofs.audit import audit
 from coordinator.node.setup.modules import MODULES
 from coordinator.node.setup.pauses import shorten_pauses
 from gridaccord_base.json_text import json_text

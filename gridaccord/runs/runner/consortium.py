@@ -17,9 +17,9 @@ from coordinator.extensions.contracts.terms import RENT
 from coordinator.extensions.day_ahead.books import NAME as DAY_AHEAD
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS, LAST_GATE
 from coordinator.interval.conduct.meter_names import parse_register_name
-from coordinator.interval.party.patience import HUB_SILENCE
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.pools import KINDS_WITHOUT_DEMAND
+from coordinator.interval.validator.patience import HUB_SILENCE
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
 from coordinator.market.tree.layout import Groups

@@ -12,11 +12,11 @@ from itertools import chain, pairwise
 
 from actors.fleet.day_offers import DayOffers
 from actors.fleet.plan import Target
-from coordinator.commitment.stage import Say, quiet
 from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.node.setup.pauses import return_free_pages
 from coordinator.runtime import runtime
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.runs.runner.day_ahead import check_sizes, plans_on_chains, store_plans, stored_plans
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.run_folder import RunFolder

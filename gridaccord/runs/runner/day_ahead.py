@@ -6,16 +6,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import add
 
-from coordinator.commitment.disclosure import Turn
-from coordinator.commitment.pricing.sharing import planned_uplift_micro
-from coordinator.commitment.stage import Planned, Say, quiet
-from coordinator.commitment.whole_day import Stage
 from coordinator.consensus.errors import DecodeError
 from coordinator.extensions.day_ahead.books import PLAN, DayPlan
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.network.day_ahead_calls import DayAheadRefused, check_carried
+from coordinator.scheduling.disclosure import Turn
+from coordinator.scheduling.pricing.sharing import planned_uplift_micro
+from coordinator.scheduling.stage import Planned, Say, quiet
+from coordinator.scheduling.whole_day import Stage
 from gridaccord.runs.runner.feeder_results import results_on_chains
 from gridaccord.runs.runner.real_time import stored_real_time
 from gridaccord.runs.runner.run_folder import RunFolder

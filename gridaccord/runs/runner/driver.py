@@ -16,7 +16,6 @@ from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.regions.feeder_mail import Letters
 from actors.regions.part import Part
 from actors.regions.region_gateway import RegionGateway, RegionInterval
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.extensions.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.statements.changes import WAIT_MAX_S
@@ -28,6 +27,7 @@ from coordinator.node.setup.bound_files import checked_files
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
+from coordinator.scheduling.pricing.availability import Derate
 from gridaccord.runs.runner.committees import Committees
 from gridaccord.runs.runner.consortium import HUB, PATIENT_PACE, is_patient
 from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread

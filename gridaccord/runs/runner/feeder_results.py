@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.pricing.feeder_sales import with_parts, with_sale
-from coordinator.commitment.pricing.result import Border, FeederSale, Part, Priced, summed
+from coordinator.scheduling.pricing.feeder_sales import with_parts, with_sale
+from coordinator.scheduling.pricing.result import Border, FeederSale, Part, Priced, summed
 from topology.bidding_feeders import BiddingFeeder
 from topology.grid import feeder_resource
 from topology.regions import Interconnection

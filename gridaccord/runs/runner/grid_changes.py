@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress, groupby
 
-from coordinator.interval.party.changed_grid import lines_of
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits, ReactiveChange
+from coordinator.interval.validator.changed_grid import lines_of
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.horizon import switches_between_regions

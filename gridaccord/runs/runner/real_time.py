@@ -13,14 +13,14 @@ from pydantic import TypeAdapter, ValidationError
 
 from actors.fleet.bidders import ANCHOR_W
 from actors.fleet.plan import Course, Target
-from coordinator.commitment.model import Unit
-from coordinator.commitment.pricing.availability import Derate
-from coordinator.commitment.stage import Say
 from coordinator.extensions.day_ahead.books import Instruction
 from coordinator.interval.connections.ratings import unit_ratings_w
 from coordinator.interval.statements.responders import PlannedShares
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
+from coordinator.scheduling.model import Unit
+from coordinator.scheduling.pricing.availability import Derate
+from coordinator.scheduling.stage import Say
 from gridaccord.runs.runner.grid_changes import with_faults
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import PlannedDay

@@ -13,9 +13,9 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.plan import drawn
-from coordinator.commitment.bands import slack_w
-from coordinator.commitment.check import broken_limits
-from coordinator.commitment.model import Unit, UnitPlan
+from coordinator.scheduling.bands import slack_w
+from coordinator.scheduling.check import broken_limits
+from coordinator.scheduling.model import Unit, UnitPlan
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, committed_units
 from gridaccord.scenario.day_ahead.outages import forced_outages, nominal_capacities, renewables

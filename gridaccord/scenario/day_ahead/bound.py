@@ -15,19 +15,19 @@ from itertools import chain
 
 import numpy as np
 
-from coordinator.commitment.disclosure import (
+from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.last_mw import MOST_GRAIN_W
+from coordinator.scheduling.disclosure import (
     RegionDay,
     disclosed_order,
 )
-from coordinator.commitment.horizon import joined_days
-from coordinator.commitment.model import LARGE_FROM, MILLION, SEARCHED_UP_TO, Worth
-from coordinator.commitment.pricing.last_resort import with_last_resort
-from coordinator.commitment.programs.day_program import DayProgram
-from coordinator.commitment.programs.true_grid import TrueGrid
-from coordinator.commitment.storage import discharged_w, last_energies_wh
-from coordinator.commitment.turn.search import SMALL_DAY_LOSS_SHARE
-from coordinator.market.errors import InfeasibleError, SolverError
-from coordinator.market.last_mw import MOST_GRAIN_W
+from coordinator.scheduling.horizon import joined_days
+from coordinator.scheduling.model import LARGE_FROM, MILLION, SEARCHED_UP_TO, Worth
+from coordinator.scheduling.pricing.last_resort import with_last_resort
+from coordinator.scheduling.programs.day_program import DayProgram
+from coordinator.scheduling.programs.true_grid import TrueGrid
+from coordinator.scheduling.storage import discharged_w, last_energies_wh
+from coordinator.scheduling.turn.search import SMALL_DAY_LOSS_SHARE
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
 from gridaccord.scenario.look_ahead.outlook import MixedInterval

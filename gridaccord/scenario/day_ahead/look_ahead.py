@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from math import ceil
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.horizon import lasting_store, lasting_unit
-from coordinator.commitment.model import INTERVALS_MAX, Worth
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.horizon import lasting_store, lasting_unit
+from coordinator.scheduling.model import INTERVALS_MAX, Worth
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H

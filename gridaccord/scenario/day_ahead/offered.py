@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from actors.fleet.bidders import as_curve, as_output
 from actors.fleet.minimums import is_withheld
-from coordinator.commitment import unit_steps
-from coordinator.commitment.bands import Band, within
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Output, State, Store, Unit
-from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
+from coordinator.scheduling import unit_steps
+from coordinator.scheduling.bands import Band, within
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import Output, State, Store, Unit
+from coordinator.scheduling.programs.feasibility import is_possible
 
 
 def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[str, int, Curve], Curve]) -> RegionDay:

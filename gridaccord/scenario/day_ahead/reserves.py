@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, Unit
-from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.reserves import Holder, Requirement, Reserves
-from coordinator.commitment.stage import Planned
 from coordinator.market.offers import Offer
+from coordinator.scheduling.costs import shares_micro
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import MILLION, NO_LIMIT_W, Unit
+from coordinator.scheduling.pricing.blocks import TOLERANCE_W
+from coordinator.scheduling.reserves import Holder, Requirement, Reserves
+from coordinator.scheduling.stage import Planned
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord_base.diagnostics import Diagnostic

@@ -8,8 +8,8 @@ import numpy as np
 
 from actors.fleet.plan import Limits, Physics, PlannedStore
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.commitment.check import STORE_PRICE_MAX
-from coordinator.commitment.model import (
+from coordinator.scheduling.check import STORE_PRICE_MAX
+from coordinator.scheduling.model import (
     MILLION,
     NO_LIMIT_W,
     SECONDS_PER_HOUR,
@@ -18,8 +18,8 @@ from coordinator.commitment.model import (
     StoreInterval,
     Worth,
 )
-from coordinator.commitment.programs.periods import StoreLimits
-from coordinator.commitment.storage import energy_after, spillable_w, units_per_wh
+from coordinator.scheduling.programs.periods import StoreLimits
+from coordinator.scheduling.storage import energy_after, spillable_w, units_per_wh
 from gridaccord.scenario.store_sites import planned_prices, store_limits
 
 

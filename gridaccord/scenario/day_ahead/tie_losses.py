@@ -11,8 +11,8 @@ from dataclasses import replace
 from math import ldexp
 from operator import add, sub
 
-from coordinator.commitment.pricing.result import LossFlow, Terms
-from coordinator.commitment.pricing.sharing import SoldLosses
+from coordinator.scheduling.pricing.result import LossFlow, Terms
+from coordinator.scheduling.pricing.sharing import SoldLosses
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from topology.bidding_feeders import BiddingFeeder
 from topology.dc import RESISTANCE_BITS, DcNetwork

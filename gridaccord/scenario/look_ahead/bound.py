@@ -13,10 +13,10 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.look_ahead import LookAhead
-from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.look_ahead import LookAhead
+from coordinator.scheduling.programs.periods import Period, Spreads
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW

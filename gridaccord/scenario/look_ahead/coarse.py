@@ -11,10 +11,10 @@ from itertools import pairwise
 
 import numpy as np
 
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.look_ahead import LookAhead
-from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.look_ahead import LookAhead
+from coordinator.scheduling.programs.periods import Period, StoreLimits
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray, IntArray
 

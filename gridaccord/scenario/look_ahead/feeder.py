@@ -11,13 +11,13 @@ import numpy as np
 
 from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.feeder_answers import Answer, AnsweringProgram
-from coordinator.commitment.programs.feeder_sketch import Sketch
-from coordinator.commitment.programs.look_ahead import LookAhead
-from coordinator.commitment.programs.periods import Period, Spreads
-from coordinator.market.feeder_bid import without_idle_outages
+from coordinator.market.feeders.bid import without_idle_outages
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.feeder_answers import Answer, AnsweringProgram
+from coordinator.scheduling.programs.feeder_sketch import Sketch
+from coordinator.scheduling.programs.look_ahead import LookAhead
+from coordinator.scheduling.programs.periods import Period, Spreads
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at
 from gridaccord.scenario.look_ahead.outlook import Outlook

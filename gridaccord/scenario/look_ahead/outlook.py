@@ -19,11 +19,11 @@ import numpy as np
 from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
-from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
-from coordinator.commitment.programs.clearings import PlannedClearing
-from coordinator.commitment.programs.look_ahead import LookAhead, Plan
-from coordinator.commitment.programs.periods import Period, Spreads, StoreLimits
 from coordinator.market.offers import MICRO, MarketRules, Offer
+from coordinator.scheduling.model import SECONDS_PER_HOUR, Worth
+from coordinator.scheduling.programs.clearings import PlannedClearing
+from coordinator.scheduling.programs.look_ahead import LookAhead, Plan
+from coordinator.scheduling.programs.periods import Period, Spreads, StoreLimits
 from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at, stage_cost
 from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
 from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of

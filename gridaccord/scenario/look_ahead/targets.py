@@ -10,8 +10,8 @@ import numpy as np
 from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
 from actors.fleet.store_offers import ROUNDING_W
-from coordinator.commitment.programs.look_ahead import Plan
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.programs.look_ahead import Plan
 from topology.arrays import FloatArray, IntArray, to_whole
 from topology.series import SECONDS_PER_HOUR
 

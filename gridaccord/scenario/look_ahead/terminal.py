@@ -8,9 +8,9 @@ from itertools import pairwise
 import numpy as np
 
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, sloped_value
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.look_ahead import LookAhead
 from topology.arrays import FloatArray
 
 _STEERING_SHARES = (1 / 64, 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1)

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from actors.fleet.bidders import as_curve
 from actors.fleet.store_offers import ROUNDING_W
-from coordinator.commitment.model import Output
-from coordinator.commitment.programs.look_ahead import LookAhead, Plan
-from coordinator.commitment.programs.periods import Period
 from coordinator.market.offers import MICRO, MarketRules, Offer
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.programs.look_ahead import LookAhead, Plan
+from coordinator.scheduling.programs.periods import Period
 from gridaccord.simulation.day.schedules import Expected
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import groupby
 
-from coordinator.commitment.costs import as_operated, cost_micro_per_h
-from coordinator.commitment.model import Directive, Output, Unit, UnitPlan
 from coordinator.extensions.day_ahead.books import Instruction
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.costs import as_operated, cost_micro_per_h
+from coordinator.scheduling.model import Directive, Output, Unit, UnitPlan
 from gridaccord.simulation.day.operating import RunningUnit
 
 

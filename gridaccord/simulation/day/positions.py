@@ -10,16 +10,16 @@ from actors.fleet.plan import PlannedPrice, Position
 from actors.fleet.production import costs_per_h
 from actors.fleet.roles import Identity
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH
-from coordinator.commitment.bands import Band, slack_w
-from coordinator.commitment.costs import day_cost_micro, store_costs_micro_per_h
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
-from coordinator.commitment.pricing.awards import awards_in
-from coordinator.commitment.pricing.result import Priced
-from coordinator.commitment.pricing.settlement import payments
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.bands import Band, slack_w
+from coordinator.scheduling.costs import day_cost_micro, store_costs_micro_per_h
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Output, Unit
+from coordinator.scheduling.pricing.awards import awards_in
+from coordinator.scheduling.pricing.result import Priced
+from coordinator.scheduling.pricing.settlement import payments
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W, ramp_tolerance_w
 from gridaccord.scenario.day_ahead.planning import PlannedDay

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from actors.fleet.bidders import as_curve, as_output
-from coordinator.commitment.pricing.availability import Derate
-from coordinator.commitment.pricing.awards import Award, awards_in, with_free_reserve
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer
+from coordinator.scheduling.pricing.availability import Derate
+from coordinator.scheduling.pricing.awards import Award, awards_in, with_free_reserve
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 
 

@@ -11,9 +11,9 @@ from dataclasses import replace
 from functools import partial
 
 from actors.fleet.bidders import Strategic, as_output
-from coordinator.commitment.model import Output, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
+from coordinator.scheduling.model import Output, Unit
 from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.simulation.day.banded import BandedUnit, Room, UnitFacts

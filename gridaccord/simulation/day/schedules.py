@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from coordinator.commitment import unit_steps
-from coordinator.commitment.bands import Band, own_limits, within
-from coordinator.commitment.costs import cost_micro_per_h, start_cost_micro, switches
-from coordinator.commitment.disclosure import disclosed_order
-from coordinator.commitment.horizon import joined
-from coordinator.commitment.model import MILLION, Output, State, Unit, UnitPlan
 from coordinator.market.offers import MarketRules, Offer
+from coordinator.scheduling import unit_steps
+from coordinator.scheduling.bands import Band, own_limits, within
+from coordinator.scheduling.costs import cost_micro_per_h, start_cost_micro, switches
+from coordinator.scheduling.disclosure import disclosed_order
+from coordinator.scheduling.horizon import joined
+from coordinator.scheduling.model import MILLION, Output, State, Unit, UnitPlan
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.shares import Responding

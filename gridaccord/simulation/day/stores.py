@@ -18,10 +18,10 @@ from actors.fleet.bidders import Store
 from actors.fleet.plan import PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels
 from actors.fleet.store_offers import tolerated_w, with_callable_reserve
-from coordinator.commitment.model import SECONDS_PER_HOUR, Assets
-from coordinator.commitment.programs.look_ahead import OUTAGE_DOUBT, LookAhead
-from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MICRO, build_book
+from coordinator.scheduling.model import SECONDS_PER_HOUR, Assets
+from coordinator.scheduling.programs.look_ahead import OUTAGE_DOUBT, LookAhead
+from coordinator.scheduling.programs.periods import Period, StoreLimits
 from gridaccord.scenario.day_ahead.planning import PlannedDay, loss_price_warning
 from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.look_ahead.coarse import columns_of

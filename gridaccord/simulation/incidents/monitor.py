@@ -7,10 +7,10 @@ from collections.abc import Iterable
 import numpy as np
 
 from actors.fleet.roles import Role
-from coordinator.commitment.model import Assets
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import WITH_RESERVE
+from coordinator.scheduling.model import Assets
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.outages import is_closed_switch
 from gridaccord.scenario.market import ScenarioMarket

@@ -8,13 +8,13 @@ from functools import partial
 
 import numpy as np
 
-from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.pricing.result import Priced
 from coordinator.market.curved_losses import PER_MWH, loss_error
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import values_at_sites
+from coordinator.scheduling.pricing.blocks import TOLERANCE_W
+from coordinator.scheduling.pricing.result import Priced
 from gridaccord.simulation.book import Columns
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.facts import ClearedInterval

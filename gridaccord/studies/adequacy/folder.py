@@ -19,8 +19,8 @@ import pandas as pd
 from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
-from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.inputs import USED_KEYS
 from gridaccord.studies.adequacy.result import FIGURES, SHORTAGE, Adequacy, Records, empty_records

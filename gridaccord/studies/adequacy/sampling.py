@@ -10,7 +10,7 @@ from statistics import fmean
 
 import numpy as np
 
-from coordinator.commitment.stage import Say
+from coordinator.scheduling.stage import Say
 from gridaccord.locking import locked_folder
 from gridaccord.refusals import IN_MARKETS, refuse
 from gridaccord.scenario.scenario import Scenario

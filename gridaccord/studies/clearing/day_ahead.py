@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from coordinator.commitment.check import broken_limits
-from coordinator.commitment.costs import switches, switching_costs_micro
-from coordinator.commitment.model import MILLION
+from coordinator.scheduling.check import broken_limits
+from coordinator.scheduling.costs import switches, switching_costs_micro
+from coordinator.scheduling.model import MILLION
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import broken_in_real_time
 from gridaccord.scenario.day_ahead.inputs import store_name

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from actors.fleet.roles import Identity, Role
-from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.saved import saved_injection_w, saved_links_w, saved_power_w

@@ -8,12 +8,12 @@ from math import isnan
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from coordinator.commitment.model import DEFAULT_NODES
-from coordinator.commitment.stage import Say, quiet
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.direct.refinement import focused, refined, true_optimum
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book
+from coordinator.scheduling.model import DEFAULT_NODES
+from coordinator.scheduling.stage import Say, quiet
 from coordinator.settings.security import PriceReference
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 from actors.cluster.address import OWN_CLUSTER
-from coordinator.commitment.stage import Say, quiet
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.kept_rules import kept_in_parts, without_kept_rules

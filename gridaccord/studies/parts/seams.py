@@ -7,8 +7,8 @@ from itertools import pairwise
 from typing import TypedDict
 
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.commitment.bands import state_after
-from coordinator.commitment.model import State
+from coordinator.scheduling.bands import state_after
+from coordinator.scheduling.model import State
 from gridaccord.scenario.day_ahead.handover import UnitStates, remembered
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.incidents.shortfall import rounding_wh

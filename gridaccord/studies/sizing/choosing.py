@@ -16,8 +16,8 @@ from pathlib import Path
 import numpy as np
 import yaml
 
-from coordinator.commitment.stage import Say
 from coordinator.ledger.storage.files import replace_file
+from coordinator.scheduling.stage import Say
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.adequacy.inputs import WeatherSource

@@ -18,9 +18,9 @@ from typing import NamedTuple
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.commitment.programs.formulation import Entries, Formulation
-from coordinator.commitment.programs.whole_period import Dispatching
 from coordinator.market.linear_program import ProgramArrays
+from coordinator.scheduling.programs.formulation import Entries, Formulation
+from coordinator.scheduling.programs.whole_period import Dispatching
 from gridaccord.studies.sizing.layouts import Layout
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW

@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.programs.whole_period import Margins
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.programs.whole_period import Margins
 from gridaccord.scenario.market import market_of
 from gridaccord.simulation.budget_horizon import BudgetHorizon
 from gridaccord.studies import codes

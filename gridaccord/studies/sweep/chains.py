@@ -20,7 +20,7 @@ from pydantic import JsonValue
 
 from actors.cluster.address import OWN_CLUSTER, is_own_cluster
 from actors.cluster.machines import disk
-from coordinator.commitment.stage import Say
+from coordinator.scheduling.stage import Say
 from gridaccord.figures.columns import Column
 from gridaccord.scenario.scenario import HeldCase, Scenario
 from gridaccord.studies.parts.inputs import sent_case

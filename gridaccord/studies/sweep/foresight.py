@@ -19,12 +19,12 @@ import numpy as np
 
 from actors.fleet.production import profit, stored_price, withdrawal_cost
 from actors.fleet.roles import Role
-from coordinator.commitment.model import Worth
-from coordinator.commitment.programs.look_ahead import LookAhead, Plan
-from coordinator.commitment.programs.periods import Period
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, MarketRules, StepKind, build_book, tabulate
+from coordinator.scheduling.model import Worth
+from coordinator.scheduling.programs.look_ahead import LookAhead, Plan
+from coordinator.scheduling.programs.periods import Period
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import FloatArray

@@ -23,8 +23,8 @@ import pyarrow.parquet as pq
 from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
-from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.locking import now_iso
 from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
 from gridaccord.studies.sweep.combinations import Combination, Sweep

@@ -14,9 +14,9 @@ from pydantic import JsonValue
 
 from actors.cluster.address import OWN_CLUSTER
 from actors.fleet.errors import FleetError
-from coordinator.commitment.model import CommitmentError
-from coordinator.commitment.stage import Say, quiet
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
+from coordinator.scheduling.model import CommitmentError
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.inputs.series_files.codes import SERIES_GAPS_FILLED
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import SIZING_KEYS, Scenario

@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from coordinator.commitment.stage import Say, quiet
+from coordinator.scheduling.stage import Say, quiet
 
 WATCH_S = 2.0
 """The time between two checks of the machines."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Self
 
 from actors.cluster.address import is_own_cluster
-from coordinator.commitment.stage import Say, quiet
+from coordinator.scheduling.stage import Say, quiet
 from gridaccord.studies.tasks.task import Step, Task, messages_of
 from gridaccord_base.errors import ConfigurationError
 

@@ -20,7 +20,7 @@ from ray.util.client import ray as ray_client
 from actors.cluster.address import is_own_cluster
 from actors.cluster.connection import alive_nodes, connected
 from actors.cluster.sources import library_versions
-from coordinator.commitment.stage import Say
+from coordinator.scheduling.stage import Say
 from gridaccord.studies.tasks.machines import WATCH_S, CpuWatch
 from gridaccord.studies.tasks.task import Crash, Step, Task, check_libraries, messages_of, usable_cores
 

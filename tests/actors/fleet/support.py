@@ -8,7 +8,7 @@ from functools import cache
 from actors.fleet.fleet import Fleet
 from actors.fleet.orders import DispatchOrder, make_order
 from actors.fleet.plan import FleetPlan, Limits, PlannedResource, PlannedStore
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.interval.chain.region import DISPATCH_EVENT, INTERVAL_REGION, OFFERS, RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic

@@ -14,7 +14,7 @@ from actors.fleet.plan import FleetPlan, Limits, shards
 from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT
 from coordinator.interval.statements.schedules import Bill, Metered, Scheduled, Setpoint, setpoints
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from coordinator.ledger.verification.proofs import decode_event_proof
+from coordinator.ledger.proofs.proofs import decode_event_proof
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.actors.fleet.support import Region, plan
 from tests.coordinator.interval.interval_chain import event_proof

@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import Header, payload_digest
 from coordinator.consensus.signing import VoteKind
-from coordinator.escrow.ledger import books as ledger_books
-from coordinator.escrow.ledger.books import HubLedger, RegionLedger
-from coordinator.escrow.ledger.chains import ESCROW_EVENT, Finalization, Fork
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, Claim, NewRegion, Thaw, has_signalled
+from coordinator.escrow.chain import books as ledger_books
+from coordinator.escrow.chain.books import HubLedger, RegionLedger
+from coordinator.escrow.chain.chains import ESCROW_EVENT, Finalization, Fork
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION, Claim, NewRegion, Thaw, has_signalled
 from coordinator.escrow.protocol.hub_record import open_payment
 from coordinator.escrow.protocol.records import (
     Change,
@@ -57,8 +57,8 @@ from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.state import Change as Signalled
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
+from coordinator.ledger.proofs.proofs import EventProof
 from coordinator.ledger.storage.store import Finalized
-from coordinator.ledger.verification.proofs import EventProof
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.escrow.escrow_support import FIRST, LEGS, leg, payment
 from tests.coordinator.ledger.support import MILLION, VALIDATORS, Chain, codes

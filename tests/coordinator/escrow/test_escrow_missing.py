@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.escrow.ledger.books import HubLedger
-from coordinator.escrow.ledger.finalized import hub_books, region_books
-from coordinator.escrow.ledger.handlers import ESCROW_HUB
-from coordinator.escrow.ledger.missing import BOUNDARIES_MAX, Item, Kind, check_agreement, missing
+from coordinator.escrow.chain.books import HubLedger
+from coordinator.escrow.chain.finalized import hub_books, region_books
+from coordinator.escrow.chain.handlers import ESCROW_HUB
+from coordinator.escrow.chain.missing import BOUNDARIES_MAX, Item, Kind, check_agreement, missing
 from coordinator.escrow.protocol.books import RegionEntry
 from coordinator.escrow.protocol.errors import RegionHalted
 from coordinator.escrow.protocol.hub_record import freeze

@@ -9,8 +9,8 @@ from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.history import prove_leaf
+from coordinator.ledger.proofs.proofs import EventProof
 from coordinator.ledger.storage.store import Finalized
-from coordinator.ledger.verification.proofs import EventProof
 from tests.coordinator.escrow.test_escrow_ledger import EscrowChain
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
 

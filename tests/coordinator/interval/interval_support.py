@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import Closed, Decided, Opened, Receipt
 from coordinator.extensions.contracts.chain import CONTRACTS
 from coordinator.extensions.contracts.origin import ORIGIN
@@ -16,17 +16,17 @@ from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, OUTAGE
 from coordinator.interval.chain.region.recovery import RECOVERY
-from coordinator.interval.party.hub_duty import HubDuty
-from coordinator.interval.party.hub_party import HubKnowledge
-from coordinator.interval.party.region_duty import Drafts, RegionDuty
-from coordinator.interval.party.region_party import RegionKnowledge
-from coordinator.interval.party.transcript import FinalBlock, Transcript
 from coordinator.interval.statements.changes import MarketTerms, TieLine
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Metered, Offers
 from coordinator.interval.statements.signed import statements_in
 from coordinator.interval.statements.topics import Interval, Topic
+from coordinator.interval.validator.hub_duty import HubDuty
+from coordinator.interval.validator.hub_party import HubKnowledge
+from coordinator.interval.validator.region_duty import Drafts, RegionDuty
+from coordinator.interval.validator.region_party import RegionKnowledge
+from coordinator.interval.validator.transcript import FinalBlock, Transcript
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
@@ -34,7 +34,7 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
-from coordinator.node.between.signature_exchange import Author
+from coordinator.node.cross_chain.signature_exchange import Author
 from coordinator.node.setup.interval_files import files_digest
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.escrow.test_escrow_ledger import proofs_in

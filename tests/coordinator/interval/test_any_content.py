@@ -17,8 +17,8 @@ import pytest
 from google.protobuf.message import Message
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.escrow.ledger.chains import ESCROW_EVENT, Fork, ProvenEntry
-from coordinator.escrow.ledger.handlers import Claim, NewRegion, RegionChange
+from coordinator.escrow.chain.chains import ESCROW_EVENT, Fork, ProvenEntry
+from coordinator.escrow.chain.handlers import Claim, NewRegion, RegionChange
 from coordinator.escrow.protocol.types import Open
 from coordinator.escrow.protocol.types import Receipt as Verdict
 from coordinator.interval.chain.region import CONNECTION
@@ -39,7 +39,7 @@ from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.meter_log import MeterEvents
 from coordinator.ledger.machine.order_keys import UsedKeys
 from coordinator.ledger.machine.state import Change
-from coordinator.ledger.verification.proofs import EventProof
+from coordinator.ledger.proofs.proofs import EventProof
 from coordinator.market.offers import Step as OfferStep
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain

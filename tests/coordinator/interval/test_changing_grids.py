@@ -9,7 +9,6 @@ import pytest
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import offered
 from coordinator.interval.statements.decisions import Blamed
 from coordinator.interval.statements.grids import (
     BranchChange,
@@ -19,6 +18,7 @@ from coordinator.interval.statements.grids import (
     Limits,
 )
 from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.validator.dispatch import offered
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import Step as OfferStep

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import offered, scheduled
 from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.validator.dispatch import offered, scheduled
 from coordinator.market.central import rounded_clearing, solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules

@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
-from coordinator.interval.party.region_party import RegionParty
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.region_party import RegionParty
 from coordinator.market.offers import MarketRules
 from tests.coordinator.interval import interval_support
 from tests.coordinator.interval.interval_chain import IntervalChain

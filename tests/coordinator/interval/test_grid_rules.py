@@ -11,8 +11,6 @@ from hypothesis import strategies as st
 
 from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.chain.region_grids import RegionGrids
-from coordinator.interval.party.changed_public import changed_public
-from coordinator.interval.party.own_grid import without_secret
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.grids import (
     AS_AT_GENESIS,
@@ -24,6 +22,8 @@ from coordinator.interval.statements.grids import (
     summary_topic,
 )
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.validator.changed_public import changed_public
+from coordinator.interval.validator.own_grid import without_secret
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.view import Records, View

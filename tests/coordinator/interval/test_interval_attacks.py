@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from coordinator.interval.chain.region import OFFERS, RegionIntervals
-from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Agreed, Transfer
 from coordinator.interval.statements.schedules import (
     RESOURCE_MAX_W,
@@ -17,6 +16,7 @@ from coordinator.interval.statements.schedules import (
     Scheduled,
 )
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
+from coordinator.interval.validator.transcript import Transcript
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.codec import INT64_MAX
 from tests.coordinator.interval.test_interval_hub import HOUR, NEXT, PRICE, ROOT, Net

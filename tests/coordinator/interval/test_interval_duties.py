@@ -6,12 +6,12 @@ import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
-from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
-from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
-from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Committed, Computed
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.validator.hub_party import GateClosure, HubKnowledge, HubParty
+from coordinator.interval.validator.region_party import RegionKnowledge, RegionParty
+from coordinator.interval.validator.transcript import Transcript
 from coordinator.market.coupling.interval_state import PublicationWindow
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import RULES, IntervalNet

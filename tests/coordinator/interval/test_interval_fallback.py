@@ -8,11 +8,11 @@ import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.party.fallback import KeptExchange
-from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, Transfer
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.validator.fallback import KeptExchange
+from coordinator.interval.validator.region_party import RegionKnowledge, RegionParty
 from coordinator.ledger.errors import GenesisError
 from coordinator.market.coupling.interval_state import PublicationWindow
 from protos.gridaccord.v1 import coupling_pb2 as pb

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
+from coordinator.escrow.chain.finalized import hub_books
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import HUB, Decided, Opened, Outcome, Receipt
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_agreement import END_EVENT

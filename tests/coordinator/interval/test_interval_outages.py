@@ -9,8 +9,8 @@ import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import offered
 from coordinator.interval.statements.topics import Interval, Step
+from coordinator.interval.validator.dispatch import offered
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.interval.chain.region import (
     DISPATCH_EVENT,
     INTERVAL_REGION,

@@ -115,8 +115,8 @@ def test_a_region_that_has_missed_the_agreement_clears_alone(is_hub_first):
 
 def test_a_hub_that_has_finished_the_interval_is_checked_by_the_rules_under_which_it_began(monkeypatch):
     """Release 0.10.0 went on with the rounds after a new version, and its blocks must still be proven."""
-    monkeypatch.setattr("coordinator.interval.party.hub_duty.hub_abandons", lambda _: False)
-    monkeypatch.setattr("coordinator.interval.party.region_duty.region_abandons", lambda *_: False)
+    monkeypatch.setattr("coordinator.interval.validator.hub_duty.hub_abandons", lambda _: False)
+    monkeypatch.setattr("coordinator.interval.validator.region_duty.region_abandons", lambda *_: False)
     market = congested_market()
     net = old_net(5, market)
     run_until(net, Step.RESULT)

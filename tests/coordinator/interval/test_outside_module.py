@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS
 from coordinator.interval.statements.schedules import Bill, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic

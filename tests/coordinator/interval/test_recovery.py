@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid, RegionIntervals, gross_demand, recovery
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RECOVERY

@@ -7,11 +7,11 @@ from functools import cache, partial
 import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.rehearsal import Pass, Rehearsal, wait_s
-from coordinator.interval.party.sealed_start import sealed, unsealed
 from coordinator.interval.statements.decisions import Agreed, Computed, decode_hub_message
 from coordinator.interval.statements.signed import statements_in
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.validator.rehearsal import Pass, Rehearsal, wait_s
+from coordinator.interval.validator.sealed_start import sealed, unsealed
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.coupling.wire import from_runs
 from protos.gridaccord.v1 import coupling_pb2 as pb

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.rounding import is_same
 from coordinator.interval.statements.schedules import Bill, Metered, Schedule, Scheduled
 from coordinator.interval.statements.signed import statements_in
 from coordinator.interval.statements.topics import Step
+from coordinator.interval.validator.rounding import is_same
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.wire import HUB, only, parse
 from protos.gridaccord.v1 import coupling_pb2 as pb

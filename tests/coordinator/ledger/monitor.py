@@ -12,7 +12,7 @@ from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import CheckpointError, OpeningError
 from coordinator.ledger.formats.history import DEPTH_MAX
 from coordinator.ledger.formats.merkle import HASH_SIZE, node_hash
-from coordinator.ledger.verification.checkpoint import (
+from coordinator.ledger.proofs.checkpoint import (
     _ED25519,
     _SIGNATURE_START,
     Checkpoint,

@@ -17,8 +17,8 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import Account
+from coordinator.ledger.proofs.audit import AuditReport, audit
 from coordinator.ledger.storage.database import TABLES
-from coordinator.ledger.verification.audit import AuditReport, audit
 from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain
 
 START_S = TIME_MS // 1000 // QUARTER_S * QUARTER_S - 40 * QUARTER_S

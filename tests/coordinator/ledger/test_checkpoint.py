@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.ledger.errors import CheckpointError
-from coordinator.ledger.verification.checkpoint import Checkpoint, NoteKey, origin_of, sign_note
+from coordinator.ledger.proofs.checkpoint import Checkpoint, NoteKey, origin_of, sign_note
 from tests.coordinator.ledger.monitor import (
     parse_checkpoint,
     parse_note,

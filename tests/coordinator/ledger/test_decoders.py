@@ -30,7 +30,7 @@ from coordinator.ledger.formats.state_tree import StateProof, tree_of
 from coordinator.ledger.formats.transaction import decode_transaction
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import decode_genesis
-from coordinator.ledger.verification.proofs import decode_event_proof
+from coordinator.ledger.proofs.proofs import decode_event_proof
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain, decode_batch
 

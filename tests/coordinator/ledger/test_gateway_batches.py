@@ -17,8 +17,8 @@ from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.gateway_batches import gateway_batch
 from coordinator.ledger.machine.readings import PendingReadings
 from coordinator.ledger.machine.registry import set_frozen
+from coordinator.ledger.proofs.audit import AuditReport, audit
 from coordinator.ledger.storage.snapshot import write_snapshot
-from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.readings.checks import BatchChecks
 from coordinator.node.readings.exchange import Wanted
 from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain, decode_batch

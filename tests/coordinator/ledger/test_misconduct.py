@@ -17,7 +17,7 @@ from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.misconduct import COUNTER, EVENT, EVIDENCE, Offence, offences
 from coordinator.ledger.machine.state import SIGNAL
-from coordinator.ledger.verification.audit import audit
+from coordinator.ledger.proofs.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import VALIDATORS, Chain, change, codes
 

@@ -18,8 +18,8 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.genesis import Format2Identity
 from coordinator.ledger.machine.state import SIGNAL
+from coordinator.ledger.proofs.proof_file import ProofFile, decode_proof_file, proof_of_entries, proven_header
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import ProofFile, decode_proof_file, proof_of_entries, proven_header
 from gridaccord.cli.proofs.provable import prove_from
 from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb

@@ -18,8 +18,8 @@ from coordinator.ledger.machine.boundary import Boundary, decode_boundary, follo
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context
+from coordinator.ledger.proofs.proofs import EventProof, decode_event_proof, prove_event, verify_event
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proofs import EventProof, decode_event_proof, prove_event, verify_event
 from tests.coordinator.ledger.support import Chain
 
 

@@ -29,8 +29,8 @@ from coordinator.ledger.machine.readings import (
 )
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import SIGNAL
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, VALIDATORS, Chain, change, codes, decode_batch
 from tests.support.readings import check_columns

@@ -15,6 +15,8 @@ import pytest
 from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.formats.history import verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.proofs.audit import audit
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage import snapshot
 from coordinator.ledger.storage.database import (
     SNAPSHOT_TABLE,
@@ -25,8 +27,6 @@ from coordinator.ledger.storage.database import (
 )
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit import audit
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from gridaccord.ledgers.market_audit import MarketAudit
 from tests.coordinator.ledger.monitor import verify_consistency
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain

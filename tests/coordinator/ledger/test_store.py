@@ -18,8 +18,8 @@ from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
 from coordinator.ledger.formats.history import verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.genesis import start
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit import audit
 from tests.coordinator.ledger import crash_child
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
 

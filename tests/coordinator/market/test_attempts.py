@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 import scipy.sparse as sp
 
-from coordinator.commitment.programs.solver import Program
 from coordinator.market import linear_program
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.linear_program import LinearProgram, run_solver
+from coordinator.scheduling.programs.solver import Program
 
 COSTS = np.array([20.0, 70.0])
 LOW_MW = np.zeros(2)

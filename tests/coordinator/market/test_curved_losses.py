@@ -8,9 +8,9 @@ import pytest
 from benchmarks.books import split_book
 from benchmarks.cases import load_case
 from benchmarks.cone_dispatch import cone_optimum
-from coordinator.interval.party.rounding import is_same
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.topics import Step
+from coordinator.interval.validator.rounding import is_same
 from coordinator.market import row_costs
 from coordinator.market.central import rounded_clearing, solve_central
 from coordinator.market.certificate import verify

@@ -10,11 +10,11 @@ import pytest
 
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.market.errors import CertificateError
-from coordinator.market.feeder_bid import MOST_STEPS, FeederMarket, allows, merged_steps, verify_division
-from coordinator.market.feeder_guide import GuidedCurve
-from coordinator.market.feeder_points import PointsFeeder
-from coordinator.market.feeder_program import FeederProgram
-from coordinator.market.feeder_radial import RadialFeeder, uplinks
+from coordinator.market.feeders.bid import MOST_STEPS, FeederMarket, allows, merged_steps, verify_division
+from coordinator.market.feeders.guide import GuidedCurve
+from coordinator.market.feeders.points import PointsFeeder
+from coordinator.market.feeders.program import FeederProgram
+from coordinator.market.feeders.radial import RadialFeeder, uplinks
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate

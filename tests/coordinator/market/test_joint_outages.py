@@ -6,7 +6,7 @@ from random import Random
 import numpy as np
 import pytest
 
-from coordinator.interval.party.changed_grid import changed_grid
+from coordinator.interval.validator.changed_grid import changed_grid
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.congestion_rent import settle

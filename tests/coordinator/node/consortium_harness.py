@@ -24,7 +24,7 @@ from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import SERVE, Forked
 from coordinator.consensus.header import decode_header
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.finalized import hub_books, region_books
+from coordinator.escrow.chain.finalized import hub_books, region_books
 from coordinator.escrow.protocol.records import RegionState
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.ledger.formats.history import Frontier
@@ -32,12 +32,12 @@ from coordinator.ledger.formats.records import ACCOUNT, ESCROW, Account, Escrow
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.audit import audit
-from coordinator.node.api.proving import verify_receipt
-from coordinator.node.between.paying import Payment, settlements_in, sign_payment
+from coordinator.node.cross_chain.paying import Payment, settlements_in, sign_payment
 from coordinator.node.network.client import Client
+from coordinator.node.services.proving import verify_receipt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, Home
 from coordinator.node.setup.modules import MODULES

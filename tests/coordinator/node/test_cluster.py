@@ -19,10 +19,10 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.transaction import decode_transaction, sign_transaction
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.audit import audit
-from coordinator.node.api.proving import verify_account
 from coordinator.node.network.client import Client
+from coordinator.node.services.proving import verify_account
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.signing import Ed25519Scheme, VoteKind, vote_bytes
-from coordinator.escrow.ledger.chains import Finalization, Fork
+from coordinator.escrow.chain.chains import Finalization, Fork
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Finalized, Store

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.chain.exchange_before_v10 import Exchanges
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import OFFERS, TARGET, Paid, RegionIntervals

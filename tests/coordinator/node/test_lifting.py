@@ -20,7 +20,7 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION
 from coordinator.ledger.storage.store import Store
 from coordinator.node import node
-from coordinator.node.api import queries
+from coordinator.node.services import queries
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.gridaccord.pilot import MEMBERS, OWNERS, Pilot, succeed

@@ -27,7 +27,7 @@ LIMIT_BYTES_PER_INTERVAL = 5000
 """Half of what the soak allows. Pages and caches make single samples differ by up to 200 kB."""
 SHORTER_CYCLES = {
     "coordinator.ledger.storage.state_pages.WRITES_PER_SWEEP": 64,
-    "coordinator.node.chain.host._FORGET_BLOCKS": 16,
+    "coordinator.node.hosting.host._FORGET_BLOCKS": 16,
     "coordinator.consensus.core.certify.STORED_PAYLOADS": 16,
     "coordinator.node.node._SHARED_SIGNATURES": 32,
     "actors.simulated.computer._VOTES_KEPT": 32,

@@ -11,7 +11,7 @@ from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.agreements import Agreement, proposals
-from coordinator.ledger.verification.proof_file import decode_proof_file
+from coordinator.ledger.proofs.proof_file import decode_proof_file
 from coordinator.node.parties import excerpts
 from coordinator.node.parties.requests import Page, authenticate, sign_request
 from coordinator.node.setup.errors import PeerRefused

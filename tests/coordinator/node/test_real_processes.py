@@ -12,8 +12,8 @@ import pytest
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.sizes import MIB
-from coordinator.node.api.proving import verify_receipt
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.proving import verify_receipt
 from coordinator.node.setup.home import Home
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.test_cluster import MONEY, PACE, balance, check_audits, pay

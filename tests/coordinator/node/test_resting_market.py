@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import ALONE, Interval

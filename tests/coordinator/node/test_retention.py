@@ -20,7 +20,7 @@ from coordinator.ledger.storage import index_file, snapshot
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
-from coordinator.node.between import catching_up
+from coordinator.node.cross_chain import catching_up
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed, PeerRefused
 from coordinator.node.setup.home import Home
@@ -225,7 +225,7 @@ def test_false_outdated_and_short_snapshots_are_refused(tmp_path, monkeypatch):
         ]
         writers = (writer for writer, _ in answers)
         monkeypatch.setattr(
-            "coordinator.node.api.snapshots.write_snapshot", lambda *given: next(writers, write_snapshot)(*given)
+            "coordinator.node.services.snapshots.write_snapshot", lambda *given: next(writers, write_snapshot)(*given)
         )
         cluster.start("delta")
         until_voting(cluster, "delta")
@@ -263,8 +263,8 @@ def crash_images(monkeypatch, chain_folder, images):
 
     with monkeypatch.context() as patches:
         patches.setattr(snapshot, "open_database", traced)
-        patches.setattr("coordinator.node.between.retention.drop_blocks", then_killed(snapshot.drop_blocks))
-        patches.setattr("coordinator.node.between.catching_up.continue_from", then_killed(snapshot.continue_from))
+        patches.setattr("coordinator.node.cross_chain.retention.drop_blocks", then_killed(snapshot.drop_blocks))
+        patches.setattr("coordinator.node.cross_chain.catching_up.continue_from", then_killed(snapshot.continue_from))
         yield
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from benchmarks.cluster import CHAIN, Cluster
 from coordinator.ledger.machine.registry import CURRENT, PENDING, committee
-from coordinator.node.between.seats import epoch_without_seat, has_caught_up
+from coordinator.node.cross_chain.seats import epoch_without_seat, has_caught_up
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import ChainSettings, Home
 from coordinator.node.setup.members import MEMBER, Member, write_settings

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_debts import unpaid_micro
 from coordinator.interval.chain.sheets.books import find_entry

@@ -18,8 +18,8 @@ from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.proofs import audit
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification import audit
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2, service_pb2

@@ -8,7 +8,7 @@ import pytest
 
 from actors.simulated.computer import SimulatedComputer
 from actors.simulated.processes import PROCESS
-from coordinator.node.chain.clock_check import TOLERANCE_S, WAIT_S
+from coordinator.node.hosting.clock_check import TOLERANCE_S, WAIT_S
 from tests.coordinator.node.two_towns import TwoTowns
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import Simulation, simulated

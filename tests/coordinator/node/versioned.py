@@ -14,7 +14,7 @@ from pathlib import Path
 
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.machine.versions import NEWEST_VERSION
-from coordinator.node.chain import host
+from coordinator.node.hosting import host
 from coordinator.node.node import Node
 from coordinator.node.setup.home import Home
 from tests.support.simulation import replace_in_this_process

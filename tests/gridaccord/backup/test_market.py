@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.ledger.machine.accounts import asset_of, balance

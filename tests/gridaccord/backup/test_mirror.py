@@ -13,8 +13,8 @@ import pytest
 from cryptography import x509
 
 from coordinator.ledger.storage.keys import load_ring
-from coordinator.node.api.own_mirror import OwnMirror
 from coordinator.node.network.client import Client
+from coordinator.node.services.own_mirror import OwnMirror
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import write_settings

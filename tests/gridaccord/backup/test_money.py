@@ -8,9 +8,9 @@ from unittest.mock import patch
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.ledger.machine.accounts import asset_of, balance
-from coordinator.node.between.reconciling import LASTING_S
+from coordinator.node.cross_chain.reconciling import LASTING_S
 from tests.coordinator.node.consortium_harness import durable_state
 from tests.gridaccord.backup.test_recovery import agree, lose_disk
 from tests.gridaccord.support import gridaccord

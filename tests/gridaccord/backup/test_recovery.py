@@ -20,10 +20,10 @@ from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.disaster.reports import pledge_bytes
 from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, Plan, PledgeRecord, decode_record
 from coordinator.consensus.signing import VoteKind
+from coordinator.ledger.proofs.proof_file import decode_proof_file
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import decode_proof_file
 from coordinator.node.setup.home import Home
 from gridaccord.backup import report_files
 from gridaccord.backup.stopped_chain import StoppedChain

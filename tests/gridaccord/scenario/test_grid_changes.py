@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from coordinator.interval.party.changed_grid import lines_of
-from coordinator.interval.party.changed_public import changed_public
-from coordinator.interval.party.own_grid import without_secret
+from coordinator.interval.validator.changed_grid import lines_of
+from coordinator.interval.validator.changed_public import changed_public
+from coordinator.interval.validator.own_grid import without_secret
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.model import Assets, Output, State, Unit
-from coordinator.commitment.programs.feasibility import is_possible
+from coordinator.scheduling.model import Assets, Output, State, Unit
+from coordinator.scheduling.programs.feasibility import is_possible
 from gridaccord.simulation.day.conflicts import with_possible_units
 from tests.gridaccord.simulation.stages import two_areas
 

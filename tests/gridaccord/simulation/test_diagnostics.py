@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.programs import true_grid
+from coordinator.scheduling.programs import true_grid
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord_base.verdicts import StrictError, doubts
 from tests.gridaccord.simulation.stages import FIRST, series, two_areas

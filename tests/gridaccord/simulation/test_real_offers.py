@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.check import check_plan
+from coordinator.scheduling.check import check_plan
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import plans_for_chains

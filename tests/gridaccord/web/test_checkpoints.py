@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.parties.excerpts import join_pages, make_page
 from coordinator.node.parties.folder import open_party
 from coordinator.node.parties.requests import Page

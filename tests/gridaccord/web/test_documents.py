@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.extensions.retail.records import Day, Item
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
-from coordinator.ledger.verification.proof_file import Range
+from coordinator.ledger.proofs.proof_file import Range
 from gridaccord.billing.documents.chart import HEIGHT, chart_of
 from gridaccord.ledgers import verify
 from tests.gridaccord.support import gridaccord

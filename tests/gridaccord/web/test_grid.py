@@ -15,7 +15,7 @@ import pytest
 from gridaccord.web import application, operators
 from gridaccord.web.grid import Grid
 from gridaccord.web.ledgers import Folder
-from tests.coordinator.node.api.test_health import ask, metric
+from tests.coordinator.node.services.test_health import ask, metric
 from tests.gridaccord.pilot import OWNERS, Pilot, succeed
 from tests.gridaccord.web.support import TOKEN, serving
 from tests.gridaccord.web.test_pages import at_both_widths, check_page

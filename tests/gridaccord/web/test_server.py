@@ -13,8 +13,8 @@ import pytest
 from starlette.exceptions import HTTPException
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.ledger.verification.proof_file import decode_proof_file, proven_header
-from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.ledger.proofs.proof_file import decode_proof_file, proven_header
+from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.parties.requests import Page, sign_request
 from gridaccord.web import application
 from gridaccord.web.customers import OneReading, Readings

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.extensions.contracts import remittances
 from coordinator.extensions.contracts.chain.books import (
     CONTRACT,

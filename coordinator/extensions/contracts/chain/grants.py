@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
-from coordinator.escrow.ledger.money import money, set_money
+from coordinator.escrow.chain.money import money, set_money
 from coordinator.extensions.contracts.chain.books import (
     CLAIMED,
     GRANTED,

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import replace
 from hashlib import sha256
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_debts import replace_debts
 from coordinator.interval.chain.hub_shipments import channel

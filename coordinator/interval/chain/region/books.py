@@ -35,9 +35,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from coordinator.escrow.ledger.books import RegionLedger
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
-from coordinator.escrow.ledger.money import money, money_key
+from coordinator.escrow.chain.books import RegionLedger
+from coordinator.escrow.chain.handlers import ESCROW_REGION
+from coordinator.escrow.chain.money import money, money_key
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region_grids import RegionGrids
 from coordinator.interval.chain.region_outages import RegionOutages

@@ -16,8 +16,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from hashlib import sha256
 
-from coordinator.commitment.costs import shares_micro
-from coordinator.escrow.ledger.money import money_key, set_sum
+from coordinator.escrow.chain.money import money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
 from coordinator.interval.chain.region.demand import feeder_demands, is_demand
@@ -34,6 +33,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
+from coordinator.scheduling.costs import shares_micro
 from topology.grid import ELECTRICITY
 
 CHARGE_KEY = b"charge/"

@@ -22,8 +22,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any
 
-from coordinator.escrow.ledger.chains import Chains
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.chains import Chains
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.hub_books import Penalties
 from coordinator.interval.chain.region.books import PREFIX, RegionIntervals
 from coordinator.interval.statements.letters import Letter, NewFeeder

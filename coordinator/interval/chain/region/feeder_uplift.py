@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import batched
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.region.books import RegionIntervals
 from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
 from coordinator.interval.chain.region.feeder_books import Mail, parent_mail, parent_of

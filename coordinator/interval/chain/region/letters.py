@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import decode_header
-from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.escrow.chain.chains import ProvenEntry
 from coordinator.escrow.protocol.types import RegionName
 from coordinator.interval.chain.region.books import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import (

@@ -20,8 +20,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.commitment.pricing.sharing import SoldLosses
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.region.books import LOSS_SURPLUS_KEY, RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges, demands_wh, share, withdrawals_wh
 from coordinator.interval.chain.region.pools import book_transfer, contribute, contributed, transfers_in
@@ -34,6 +33,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Hash, Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.scheduling.pricing.sharing import SoldLosses
 from topology.units import W_PER_MW
 
 LOSS_POOL_KEY = b"loss_pool/"

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, Paid, RegionIntervals
 from coordinator.interval.chain.region.charges import Charge, Reason, charges, note, pay, share, withdrawals_wh
 from coordinator.interval.chain.region.sheet_books import declared, is_on_sheet, last_borders, own_line, put_own_line

@@ -37,7 +37,7 @@ from collections import Counter
 from collections.abc import Mapping
 from itertools import chain, islice
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.escrow.protocol.netting import recovery_shares
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (

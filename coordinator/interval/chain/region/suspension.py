@@ -12,7 +12,7 @@ adjusted    an interval, and the sum that owners have paid for its adjustment
 
 from __future__ import annotations
 
-from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.chain.money import money, set_sum
 from coordinator.interval.chain.region.books import SUSPENDED_KEY, RegionIntervals
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.suspension import Suspension

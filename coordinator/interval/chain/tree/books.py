@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from coordinator.escrow.ledger.books import RegionLedger
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP
+from coordinator.escrow.chain.books import RegionLedger
+from coordinator.escrow.chain.handlers import ESCROW_GROUP
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.groups import Watched
 from coordinator.interval.statements.topics import Interval

@@ -17,7 +17,7 @@ from pydantic import Field
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.region_section import OPENERS_MAX
+from coordinator.escrow.chain.region_section import OPENERS_MAX
 from coordinator.extensions.day_ahead.module import DAY_AHEAD
 from coordinator.interval.chain.region.books import IN_TREE
 from coordinator.interval.chain.region.books import NAME as REGION

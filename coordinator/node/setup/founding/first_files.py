@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import product
 from pathlib import Path
 
-from coordinator.escrow.ledger.handlers import NewRegion
-from coordinator.escrow.ledger.registration import region_section, registration_of
+from coordinator.escrow.chain.handlers import NewRegion
+from coordinator.escrow.chain.registration import region_section, registration_of
 from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST

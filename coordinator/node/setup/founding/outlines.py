@@ -12,8 +12,8 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from coordinator.escrow.ledger.handlers import NewRegion
-from coordinator.escrow.ledger.registration import Registration
+from coordinator.escrow.chain.handlers import NewRegion
+from coordinator.escrow.chain.registration import Registration
 from coordinator.node.setup.home import Key
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text

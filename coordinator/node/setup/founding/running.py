@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from coordinator.escrow.ledger.books import REGION
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.chain.books import REGION
+from coordinator.escrow.chain.registration import is_hub
 from coordinator.extensions.day_ahead import board
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals

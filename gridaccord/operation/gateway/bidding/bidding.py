@@ -12,12 +12,12 @@ from pathlib import Path
 from actors.fleet.errors import FleetError
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import USUAL_RULES
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve, Offers, Schedule, Scheduled, check_curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.errors import OfferError
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.log import Log
+from coordinator.scheduling.pricing.availability import Derate
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.bidding.keys import BiddingSettings

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.commitment.model import SECONDS_PER_HOUR
+from coordinator.scheduling.model import SECONDS_PER_HOUR
 from gridaccord.inputs.series_files.forecast import Forecast, read_forecast_w
 from gridaccord.inputs.series_files.keys import PowerFormat
 from gridaccord.operation.gateway.alerts import when

@@ -9,16 +9,16 @@ from functools import cached_property, lru_cache
 from actors.fleet.bidders import as_curve, as_output, at_plan, held_prices
 from actors.fleet.plan import Position
 from actors.fleet.store_offers import USUAL_RULES
-from coordinator.commitment.bands import Band, bands, within
-from coordinator.commitment.model import Output
-from coordinator.commitment.pricing import result
-from coordinator.commitment.pricing.awards import Award
 from coordinator.extensions.day_ahead.books import MODEL_KEY, PLAN_KEY, DayAhead, DayPlan, Models
 from coordinator.extensions.day_ahead.reserve import declared_w, held_awards
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.view import View
+from coordinator.scheduling.bands import Band, bands, within
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.pricing import result
+from coordinator.scheduling.pricing.awards import Award
 from gridaccord.simulation.day.positions import anchors_of, period_positions
 
 DAY_S = 86_400

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from coordinator.interval.statements.schedules import scheduled_wh
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from gridaccord.operation.gateway.adapters.adapter import problem_of
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.bidding.keys import BiddingSettings, OfferSettings

@@ -8,15 +8,15 @@ from pathlib import Path
 from actors.fleet.bidders import as_curve, as_output
 from actors.fleet.plan import UNIT
 from actors.fleet.store_offers import USUAL_RULES
-from coordinator.commitment.bands import Band, within
-from coordinator.commitment.costs import cost_micro_per_h
-from coordinator.commitment.model import NO_LIMIT_W, Output
-from coordinator.commitment.pricing.availability import Derate, derated_w
 from coordinator.extensions.day_ahead.books import Models
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
+from coordinator.scheduling.bands import Band, within
+from coordinator.scheduling.costs import cost_micro_per_h
+from coordinator.scheduling.model import NO_LIMIT_W, Output
+from coordinator.scheduling.pricing.availability import Derate, derated_w
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.bidding.forecasts import Expected, ForecastFile
 from gridaccord.operation.gateway.bidding.keys import BiddingSettings, OfferSettings

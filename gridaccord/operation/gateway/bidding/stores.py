@@ -14,12 +14,12 @@ from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore,
 from actors.fleet.production import stored_price
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import USUAL_RULES, needed_power_w, offer_from_target, with_callable_reserve
-from coordinator.commitment.model import SECONDS_PER_HOUR
 from coordinator.extensions.day_ahead.books import Models
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.model import SECONDS_PER_HOUR
 from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.bidding.keys import StoreSettings
 from gridaccord.operation.gateway.bidding.market import DAY_S, Day, Market, is_usual, period_of

@@ -17,7 +17,7 @@ from actors.fleet.plan import PlannedStrategy, Position
 from actors.fleet.strategies import StrategyOffers, scheduled_margin
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.bidding.market import Market
 

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.ledger.errors import StoreError
+from coordinator.ledger.proofs.audit import AuditReport, Finding
 from coordinator.ledger.storage.database import open_database
-from coordinator.ledger.verification.audit import AuditReport, Finding
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.runner import audit_worker

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.state import Applied
-from coordinator.ledger.verification.audit import AuditReport, audit, audit_copies
+from coordinator.ledger.proofs.audit import AuditReport, audit, audit_copies
 from coordinator.node.setup.modules import MODULES
 from gridaccord.ledgers.run_ledgers import LEDGER, chain_file
 from gridaccord.runs.results.chain_rows import chain_rows

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from coordinator.ledger.verification.audit import AuditReport
+from coordinator.ledger.proofs.audit import AuditReport
 from coordinator.node.setup.bound_files import deciding_files, stored_file
 from gridaccord.ledgers.joint_optimum import JointOptimum, joint_optimum
 from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, ChainFile, chain_files

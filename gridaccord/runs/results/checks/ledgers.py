@@ -8,12 +8,12 @@ from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP
+from coordinator.escrow.chain.handlers import ESCROW_GROUP
 from coordinator.interval.chain import hub_books
 from coordinator.ledger.formats.records import MISCONDUCT, VALIDATOR
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.audit_signed import FORMAT_2_SCOPE
+from coordinator.ledger.proofs.audit_signed import FORMAT_2_SCOPE
 from gridaccord.ledgers.run_ledgers import (
     CONSORTIUM,
     LEDGER,

@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterator, Mapping
 from fractions import Fraction
 
-from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
@@ -24,6 +23,7 @@ from coordinator.interval.statements.pools import (
 )
 from coordinator.interval.statements.sheets import Declaration, SheetResult
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.pricing.sharing import planned_uplift_micro
 from gridaccord.runs.results.checks.sheet_rules import SheetRules
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord

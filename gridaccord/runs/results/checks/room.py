@@ -8,8 +8,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.pricing.settlement import feeder_room_costs
-from coordinator.commitment.pricing.sold_power import SoldPower
 from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.extensions.day_ahead.shares import awarded_shares
 from coordinator.interval.statements.topics import Interval
@@ -18,6 +16,8 @@ from coordinator.market.coupling.public import TIE
 from coordinator.market.coupling.session import outage_limits
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
 from coordinator.market.outages import with_factors_of_shares
+from coordinator.scheduling.pricing.settlement import feeder_room_costs
+from coordinator.scheduling.pricing.sold_power import SoldPower
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.region_history import RegionHistory

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from coordinator.commitment.bands import begun
-from coordinator.commitment.model import State
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.bands import begun
+from coordinator.scheduling.model import State
 from gridaccord.runs.results.checks.day_ahead.unit_rules import excesses_w, spells
 from gridaccord.runs.results.checks.verdict import Check, Edges, StoreEdges, UnitEdges
 from gridaccord.runs.results.collect import RunRecord

@@ -13,10 +13,10 @@ from math import ceil
 import numpy as np
 
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.party.suspended_market import suspended_dispatch
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Curve
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.validator.suspended_market import suspended_dispatch
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO

@@ -16,10 +16,10 @@ from math import floor
 
 import numpy as np
 
-from coordinator.commitment.pricing.result import Border
 from coordinator.interval.statements.sheets import End
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import TIE, PublicNetwork
+from coordinator.scheduling.pricing.result import Border
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from topology.grid import is_stated_loss
 from topology.regions import link_name, tie_name

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from actors.fleet.storage import UNITS_PER_WH
-from coordinator.commitment.model import State, Unit, UnitPlan
 from coordinator.consensus.validators import max_faulty
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.model import State, Unit, UnitPlan
 from gridaccord.ledgers.joint_optimum import JointOptimum
 from gridaccord.runs.results.tables import Row
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.extensions.contracts.chain import CONTRACTS, RegionContracts
 from coordinator.extensions.contracts.origin import ORIGIN

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.chain.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.records import HubTransition
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import Opened, decode_event

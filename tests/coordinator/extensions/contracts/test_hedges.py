@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.escrow.ledger.money import money
+from coordinator.escrow.chain.money import money
 from coordinator.extensions.contracts.chain import RegionContracts, id_of
 from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.extensions.contracts.terms import RENT, RIGHT, Terms

@@ -23,9 +23,9 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step as OfferStep
 from gridaccord.runs.results.checks.day_ahead.unit_rules import own_loss_micro, standby_offers
-from tests.coordinator.commitment.markets import M, priced_day, series, two_areas, written
 from tests.coordinator.extensions.day_ahead.test_positions import DAY, south, submitted
 from tests.coordinator.interval.test_interval_region import offer, state
+from tests.coordinator.scheduling.markets import M, priced_day, series, two_areas, written
 
 OIL = "unit-oil"
 CASE = two_areas(62, {"coal": ("north", 0, 100, 20), "gas": ("south", 0, 100, 50), "oil": ("south", 10, 50, 90)}) | {

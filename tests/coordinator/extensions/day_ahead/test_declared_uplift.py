@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.model import Plan
-from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.extensions.day_ahead.books import INSTRUCT, PLAN, DayPlan, Instruction, Instructions, SidePayment
 from coordinator.extensions.day_ahead.uplift import uplift_parts
 from coordinator.interval.chain.region.pools import contributed
@@ -15,6 +13,8 @@ from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
 from coordinator.interval.statements.sheets import Borders
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.market.offers import Step as OfferStep
+from coordinator.scheduling.model import Plan
+from coordinator.scheduling.pricing.sharing import Sharing
 from tests.coordinator.extensions.day_ahead.test_region import ASSETS, DAY, RUNNING, M, bill, planning_region, register
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, books, offer, state
 

@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.model import Assets, Plan, UnitPlan
 from coordinator.consensus.header import payload_digest
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.extensions.day_ahead.books import FITTED_EVENT, PLAN, DayPlan
 from coordinator.extensions.day_ahead.module import DAY_AHEAD
 from coordinator.interval.chain.region import INTERVAL_REGION
@@ -23,6 +22,7 @@ from coordinator.ledger.machine.view import Records
 from coordinator.node.network.day_ahead_calls import DayAheadRefused
 from coordinator.node.setup import interval_genesis
 from coordinator.node.transactions.mempool import Mempool
+from coordinator.scheduling.model import Assets, Plan, UnitPlan
 from gridaccord import read_scenario, run
 from gridaccord.runs.runner import day_ahead
 from gridaccord.runs.runner.consortium import with_patience

@@ -7,8 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.pricing.result import with_positions
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.extensions.day_ahead.board import DAY_AHEAD_HUB
 from coordinator.extensions.day_ahead.books import (
     INSTRUCT,
@@ -39,13 +38,14 @@ from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step as OfferStep
+from coordinator.scheduling.pricing.result import with_positions
 from gridaccord.cli.consortium.contents import encode_content
-from tests.coordinator.commitment.markets import RESERVE, M, priced_day, with_position, written
-from tests.coordinator.commitment.test_prices import more, moved, repriced
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.suspension.valley import signal
 from tests.coordinator.interval.test_interval_hub import HOUR, Net
 from tests.coordinator.interval.test_interval_region import books, offer, region, state
+from tests.coordinator.scheduling.markets import RESERVE, M, priced_day, with_position, written
+from tests.coordinator.scheduling.test_prices import more, moved, repriced
 
 DAY = Interval(3600, 5 * 3600)
 OWNERS = {"load-south": "bob", "unit-gas": "alice", "unit-oil": "alice"}

@@ -9,9 +9,8 @@ from typing import Any
 
 import pytest
 
-from coordinator.commitment.model import Assets, Output, Plan, State, Store, Unit, UnitPlan
 from coordinator.consensus.errors import DecodeError
-from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.extensions.contracts.origin import ORIGIN
 from coordinator.extensions.day_ahead.books import (
     MODELS,
@@ -40,6 +39,7 @@ from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2, in_force
 from coordinator.market.offers import Step as OfferStep
 from coordinator.node.parties.entries import own_keys
+from coordinator.scheduling.model import Assets, Output, Plan, State, Store, Unit, UnitPlan
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.treasury.support import signal
 from tests.coordinator.interval.interval_chain import IntervalChain

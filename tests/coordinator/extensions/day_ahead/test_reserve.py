@@ -5,9 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.model import Output
-from coordinator.commitment.pricing.availability import Derate
-from coordinator.commitment.pricing.awards import Award, awards_in, with_free_reserve
 from coordinator.extensions.day_ahead.books import DERATES, DayAhead, Derates
 from coordinator.extensions.day_ahead.reserve import declared_w
 from coordinator.interval.statements.schedules import Curve, check_curve
@@ -15,12 +12,15 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MarketRules
 from coordinator.market.offers import Step as OfferStep
+from coordinator.scheduling.model import Output
+from coordinator.scheduling.pricing.availability import Derate
+from coordinator.scheduling.pricing.awards import Award, awards_in, with_free_reserve
 from gridaccord.cli.consortium.contents import encode_content
-from tests.coordinator.commitment.markets import M
 from tests.coordinator.extensions.day_ahead.test_positions import DAY, south, submitted
 from tests.coordinator.extensions.day_ahead.test_positions import planned as planned
 from tests.coordinator.extensions.day_ahead.test_region import plan, planning_region, register
 from tests.coordinator.interval.test_interval_region import books, offer, state
+from tests.coordinator.scheduling.markets import M
 
 
 @pytest.mark.parametrize(("has_rule", "free_mw"), [(True, 20), (False, 0)])

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.commitment.model import Unit
 from coordinator.extensions.day_ahead.history import DayAheadHistory, PlannedDay
+from coordinator.scheduling.model import Unit
 from gridaccord.report.day_ahead import day_ahead_figures
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.collect import RunRecord

@@ -9,20 +9,20 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.pricing.settlement import worth_of_part
-from coordinator.commitment.rehearsal.feeder_limits import FeederNews
-from coordinator.commitment.turn import MessageError
 from coordinator.extensions.day_ahead.day_grids import DayGrids
 from coordinator.extensions.day_ahead.stand_ins import Trade
 from coordinator.extensions.day_ahead.talking import Outcome, talk
-from coordinator.interval.party.own_grid import OwnGrid
-from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.validator.own_grid import OwnGrid
+from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.disclosure import RegionDay
+from coordinator.scheduling.pricing.settlement import worth_of_part
+from coordinator.scheduling.rehearsal.feeder_limits import FeederNews
+from coordinator.scheduling.turn import MessageError
 from gridaccord import Study
 from gridaccord.cli.consortium.grid_file import ReactiveEntry
 from gridaccord.runs.runner.day_ahead import make_plans

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.escrow.ledger.handlers import REPLAY, NewRegion, RegionChange, Replay
+from coordinator.escrow.chain.handlers import REPLAY, NewRegion, RegionChange, Replay
 from coordinator.escrow.protocol.types import Committed, Kind, Leg, SettlementId
 from coordinator.extensions.contracts.chain import END, End, id_of
 from coordinator.extensions.contracts.remittances import ALLOW, REMIT, Allowance, Remittance

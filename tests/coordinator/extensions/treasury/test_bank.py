@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
+from coordinator.escrow.chain.handlers import NewRegion, RegionChange
 from coordinator.extensions.treasury.balances import DAY_MS, balances_micro
 from coordinator.extensions.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from coordinator.extensions.treasury.cover import region_covers

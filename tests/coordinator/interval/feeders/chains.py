@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.escrow.chain.chains import ProvenEntry
 from coordinator.extensions.contracts.terms import Contracts, Terms
 from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.chain.hub_shipments import channel

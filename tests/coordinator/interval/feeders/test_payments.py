@@ -18,7 +18,7 @@ from coordinator.interval.statements.letters import Bid, Departure
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Cause, Route, Shipment
 from coordinator.ledger.machine.suspense import SUSPENSE
-from coordinator.node.api.feeder_alerts import feeder_alerts
+from coordinator.node.services.feeder_alerts import feeder_alerts
 from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import COLLATERAL, Chains
 from tests.coordinator.interval.suspension.valley import signal

@@ -9,10 +9,10 @@ from coordinator.interval.chain.region.books import PREFIX
 from coordinator.interval.chain.region.charges import CHARGE_KEY
 from coordinator.interval.chain.region.feeder_books import feeder_mail, parent_mail
 from coordinator.interval.chain.region.resuming import RESUME
-from coordinator.interval.party.resumption import next_resumption
 from coordinator.interval.statements.shipments import JOURNAL_MAX
+from coordinator.interval.validator.resumption import next_resumption
 from coordinator.ledger.machine.suspense import SUSPENSE, StrayCause, open_entries
-from coordinator.node.api.feeder_alerts import feeder_alerts
+from coordinator.node.services.feeder_alerts import feeder_alerts
 from gridaccord.cli.accounts.statement import _in_suspense
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.treasury.support import signal

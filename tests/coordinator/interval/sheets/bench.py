@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.extensions.contracts.chain import CONTRACTS
 from coordinator.extensions.contracts.origin import ORIGIN
 from coordinator.extensions.treasury.module import TREASURY

@@ -7,14 +7,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from coordinator.interval.metering.billing import Billing
-from coordinator.interval.party.marks_before_v10 import mark_of_bill
 from coordinator.interval.statements.schedules import Bill
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.validator.marks_before_v10 import mark_of_bill
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.accounts import balance
-from coordinator.node.api.stuck_alerts import stuck_alerts
+from coordinator.node.services.stuck_alerts import stuck_alerts
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.suspension.valley import REGION_OF, Valley, hour
 

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from coordinator.interval.chain.before_v10.accounts import find_account
 from coordinator.interval.chain.before_v10.matching import Stake, matched, matched_deviations
-from coordinator.interval.party.marks_before_v10 import fills_gap, mark_of_bill
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import DEVIATES
+from coordinator.interval.validator.marks_before_v10 import fills_gap, mark_of_bill
 from coordinator.market.offers import MICRO
 from tests.coordinator.interval.suspension import valley as valley_module
 from tests.coordinator.interval.suspension.test_deviations import deficits_eur

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.commitment.pricing.result import Border
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.sold_flows import are_delivered
 from coordinator.interval.statements.positions import Sale, Sales
+from coordinator.interval.validator.sold_flows import are_delivered
 from coordinator.market.offers import MICRO
+from coordinator.scheduling.pricing.result import Border
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, takes
 
 pytestmark = pytest.mark.slow

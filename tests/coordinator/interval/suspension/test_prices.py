@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.chain.handlers import RegionChange
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step

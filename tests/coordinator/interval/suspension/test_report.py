@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.chain.handlers import RegionChange
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Step

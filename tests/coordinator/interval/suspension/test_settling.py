@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.chain.handlers import RegionChange
 from coordinator.interval.chain.hub_debts import unpaid_micro
 from coordinator.interval.statements.schedules import Metered
 from coordinator.market.offers import MICRO

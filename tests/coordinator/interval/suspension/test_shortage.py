@@ -10,7 +10,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.report.incidents import _notices
 from gridaccord.runs.results.scheduled_tables import ScheduledTables
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
-from tests.coordinator.node.api.test_alerts import alerts
+from tests.coordinator.node.services.test_alerts import alerts
 
 pytestmark = pytest.mark.slow
 

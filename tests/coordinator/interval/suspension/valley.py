@@ -10,10 +10,10 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.suspension import open_micro
-from coordinator.interval.party.marks_before_v10 import mark_of_bill
 from coordinator.interval.statements.changes import MarketTerms, NewEnds
 from coordinator.interval.statements.schedules import Bill, Curve, Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.validator.marks_before_v10 import mark_of_bill
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import Change
 from coordinator.market.fixed_point import PRICE_BITS

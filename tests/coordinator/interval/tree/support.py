@@ -6,23 +6,23 @@ import hashlib
 from collections import Counter
 from dataclasses import replace
 
-from coordinator.escrow.ledger.finalized import hub_books
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION, NewRegion
+from coordinator.escrow.chain.finalized import hub_books
+from coordinator.escrow.chain.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import Closed, Decided, Opened, Receipt
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, RegionIntervals
 from coordinator.interval.chain.region.books import IN_TREE
-from coordinator.interval.party.region_party import RegionKnowledge
-from coordinator.interval.party.transcript import Transcript
-from coordinator.interval.party.tree.audit import HubAgreement, joined
-from coordinator.interval.party.tree.group_duty import GroupDuty
-from coordinator.interval.party.tree.member_duty import MemberDuty
-from coordinator.interval.party.tree.round import GroupKnowledge, Round
-from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.interval.statements.decisions import Agreed
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.topics import ALONE, Interval
+from coordinator.interval.validator.region_party import RegionKnowledge
+from coordinator.interval.validator.transcript import Transcript
+from coordinator.interval.validator.tree.audit import HubAgreement, joined
+from coordinator.interval.validator.tree.group_duty import GroupDuty
+from coordinator.interval.validator.tree.member_duty import MemberDuty
+from coordinator.interval.validator.tree.round import GroupKnowledge, Round
+from coordinator.interval.validator.tree.top_duty import TopDuty
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.market.coupling.interval_state import PublicationWindow

@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.chain.region import GRID_CHANGE, OUTAGE, RegionIntervals
-from coordinator.interval.party.tree.audit import joined
 from coordinator.interval.statements.decisions import Transfer
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
+from coordinator.interval.validator.tree.audit import joined
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.central import solve_central
 from coordinator.market.coupling.congestion_rent import settle

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed
 from coordinator.interval.statements.groups import Accepted, Results, Submitted, decode_member_message
 from coordinator.interval.statements.topics import Step, Topic

@@ -20,18 +20,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from coordinator.escrow.ledger.missing import Item
+from coordinator.escrow.chain.missing import Item
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.rehearsal import Pass
-from coordinator.interval.party.transcript import FinalBlock
 from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, NextRound, decode_hub_message
 from coordinator.interval.statements.schedules import Bill, Schedule
 from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import HUB_STEPS, Step, Topic
-from coordinator.node.between import interregional
-from coordinator.node.between.interval_engine import IntervalEngine
-from coordinator.node.between.relay import Relay, Side
-from coordinator.node.between.signature_exchange import PeerMessage, SignatureReply, SignatureRequest
+from coordinator.interval.validator.rehearsal import Pass
+from coordinator.interval.validator.transcript import FinalBlock
+from coordinator.node.cross_chain import interregional
+from coordinator.node.cross_chain.interval_engine import IntervalEngine
+from coordinator.node.cross_chain.relay import Relay, Side
+from coordinator.node.cross_chain.signature_exchange import PeerMessage, SignatureReply, SignatureRequest
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.node.byzantine import validators as byzantine
 from tests.support.simulation import replace_in_this_process

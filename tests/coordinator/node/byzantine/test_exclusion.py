@@ -16,8 +16,8 @@ from coordinator.consensus.header import decode_header
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.misconduct import offences
 from coordinator.ledger.machine.registry import CURRENT, PREVIOUS, committee
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.database import open_database
-from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import durable_state

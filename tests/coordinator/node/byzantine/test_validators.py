@@ -18,8 +18,8 @@ from coordinator.consensus.evidence import decode_evidence
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.misconduct import COUNTER, offences
 from coordinator.ledger.machine.registry import reputation
+from coordinator.ledger.proofs.audit import audit
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.support.simulation import simulated

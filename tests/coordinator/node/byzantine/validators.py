@@ -31,7 +31,7 @@ from coordinator.consensus.signing import VoteKind, vote_bytes
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.node import node as node_module
-from coordinator.node.chain.host import ChainHost
+from coordinator.node.hosting.host import ChainHost
 from coordinator.node.network import transport as transport_module
 from coordinator.node.network.frames import Outbox
 from coordinator.node.setup.home import Home

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.escrow.ledger.chains import ProvenEntry
+from coordinator.escrow.chain.chains import ProvenEntry
 from coordinator.extensions.contracts.remittances import REMIT, Remittance
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import letters

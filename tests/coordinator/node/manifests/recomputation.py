@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.chain.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import (
     Decided,
     Event,

@@ -28,9 +28,9 @@ from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.api.proving import verify_receipt
-from coordinator.node.between.paying import Payment as Wanted
-from coordinator.node.between.paying import settlements_in, sign_payment
+from coordinator.node.cross_chain.paying import Payment as Wanted
+from coordinator.node.cross_chain.paying import settlements_in, sign_payment
+from coordinator.node.services.proving import verify_receipt
 from coordinator.node.setup.errors import CallFailed
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb

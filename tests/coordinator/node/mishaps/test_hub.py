@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from coordinator.ledger.formats.block import Block, decode_block
-from coordinator.node.api import server
+from coordinator.node.services import server
 from tests.coordinator.node.mishaps.story import START_EUR, union_in
 from tests.gridaccord.backup.test_recovery import agree
 

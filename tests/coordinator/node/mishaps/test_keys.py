@@ -12,7 +12,7 @@ import pytest
 
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.between.paying import Payment, sign_payment
+from coordinator.node.cross_chain.paying import Payment, sign_payment
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts.pay import _open

@@ -13,9 +13,9 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.storage.keys import load_key
 from coordinator.market.offers import MICRO
-from coordinator.node.api import own_gateway
-from coordinator.node.chain.mirror_copy import MARKET_TRAFFIC
+from coordinator.node.hosting.mirror_copy import MARKET_TRAFFIC
 from coordinator.node.parties.requests import Page, sign_request
+from coordinator.node.services import own_gateway
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.ledgers.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb

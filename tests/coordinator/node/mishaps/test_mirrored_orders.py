@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.api.mirror import Mirror
-from coordinator.node.api.own_mirror import OwnMirror
+from coordinator.node.services.mirror import Mirror
+from coordinator.node.services.own_mirror import OwnMirror
 from tests.coordinator.node.mishaps.story import MEMBERS, MIRROR_ADDRESS, START_EUR, union_in
 
 pytestmark = pytest.mark.slow

@@ -10,12 +10,12 @@ import pytest
 
 from coordinator.consensus.signing import KeyRing
 from coordinator.ledger.storage.keys import load_ring
-from coordinator.node.api import note_keeper
-from coordinator.node.api.note_keeper import NoteKeeper
-from coordinator.node.api.server import ledger_handler
-from coordinator.node.chain.witness_notes import NOTE_BYTES_MAX, Note
+from coordinator.node.hosting.witness_notes import NOTE_BYTES_MAX, Note
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import client_of, run
+from coordinator.node.services import note_keeper
+from coordinator.node.services.note_keeper import NoteKeeper
+from coordinator.node.services.server import ledger_handler
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from protos.gridaccord.v1 import service_pb2 as pb

@@ -25,8 +25,8 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import CheckpointError, InvalidProof, OpeningError
 from coordinator.ledger.formats.block import decode_block
 from coordinator.ledger.formats.history import verify_inclusion
+from coordinator.ledger.proofs.checkpoint import Checkpoint, NoteKey
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.checkpoint import Checkpoint, NoteKey
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import ANY_NODE

@@ -16,8 +16,8 @@ from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+from coordinator.ledger.proofs.audit import AuditReport, audit
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from coordinator.escrow.ledger.registration import registration_of
+from coordinator.escrow.chain.registration import registration_of
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.terms import check_terms
 from coordinator.node.setup.founding import folders

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.node.api.alerts import certificate_alerts
 from coordinator.node.network.access import Trust
+from coordinator.node.services.alerts import certificate_alerts
 from coordinator.node.setup.certificates import authority_in, extend
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.first_files import write_first_files

@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.node.api.alerts import certificate_alerts
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
+from coordinator.node.services.alerts import certificate_alerts
 from coordinator.node.setup import identity
 from coordinator.node.setup.authorities import trust, trusted_in
 from coordinator.node.setup.certificates import authority_in

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.between.registering import regions_of
+from coordinator.node.cross_chain.registering import regions_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
 from coordinator.node.setup.founding.outlines import OUTLINES

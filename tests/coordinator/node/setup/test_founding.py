@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from coordinator.escrow.ledger.registration import registration_of
+from coordinator.escrow.chain.registration import registration_of
 from coordinator.ledger.storage.keys import load_key
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.founding import exchange, folders

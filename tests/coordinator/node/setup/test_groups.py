@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import machine_of, start
-from coordinator.node.between.paying import hub_of
+from coordinator.node.cross_chain.paying import hub_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import GROUPS, Home
 from coordinator.node.setup.interval_files import PublicFiles

@@ -10,14 +10,14 @@ import pytest
 import yaml
 
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
-from coordinator.escrow.ledger.finalized import hub_books, region_books
-from coordinator.escrow.ledger.registration import registration_of
+from coordinator.escrow.chain.finalized import hub_books, region_books
+from coordinator.escrow.chain.registration import registration_of
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.between.registering import regions_of
+from coordinator.node.cross_chain.registering import regions_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.escrow.protocol.types import Kind, Outcome
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Step, Topic

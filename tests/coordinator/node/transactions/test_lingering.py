@@ -16,7 +16,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.verification.proofs import decode_event_proof
+from coordinator.ledger.proofs.proofs import decode_event_proof
 from coordinator.node.transactions.lingering import CLEARING_S, FEW_READINGS, LINGER_S, Lingering
 from coordinator.settings.chains import Pace
 from protos.gridaccord.v1.ledger_pb2 import ReadingsCommitment

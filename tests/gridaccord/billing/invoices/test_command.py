@@ -18,7 +18,7 @@ from benchmarks.street import Street
 from coordinator.extensions.retail.usage import MonthUsage, month_usage
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.sign_guard import SignGuard
-from coordinator.node.chain import invoicing
+from coordinator.node.hosting import invoicing
 from coordinator.settings.chains import Pace
 from gridaccord.billing.invoices.ledger import ledger_path
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, assert_right, books_of, edit, invoice, totals

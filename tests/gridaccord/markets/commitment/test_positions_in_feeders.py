@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 from pandas.testing import assert_frame_equal
 
-from coordinator.commitment.model import CommitmentError, Output
-from coordinator.commitment.pricing.certificate import check_region
-from coordinator.commitment.pricing.result import Bid
 from coordinator.extensions.day_ahead.reserve_charges import ReserveCharges
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.scheduling.model import CommitmentError, Output
+from coordinator.scheduling.pricing.certificate import check_region
+from coordinator.scheduling.pricing.result import Bid
 from gridaccord.runs.runner.day_ahead import plans_on_chains
 from gridaccord.scenario.market import market_of as scenario_market
 from gridaccord.scenario.market_stages import DayPlanner

@@ -10,7 +10,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.scheduling.programs.look_ahead import LookAhead
 from gridaccord.scenario.market import market_of
 from tests.gridaccord.markets.support import reported_figures as ways
 from tests.gridaccord.markets.support.changes import (

@@ -11,9 +11,9 @@ import pytest
 import gridaccord as ga
 from actors.fleet.plan import Limits, Physics, PlannedStore
 from actors.fleet.roles import Identity, Role
-from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
+from coordinator.scheduling.model import Assets, Output, State, Unit
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
-from coordinator.market.feeder_bid import FeederMarket, allows
+from coordinator.market.feeders.bid import FeederMarket, allows
 from topology.grid import Branch, Bus, BusData, Case, CostRow, Grid, Ratings, ReactiveData, Resource, UnitData
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]

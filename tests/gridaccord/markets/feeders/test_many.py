@@ -8,8 +8,8 @@ import pytest
 import ray
 
 import gridaccord as ga
-from coordinator.commitment.programs.look_ahead import LookAhead
-from coordinator.commitment.turn.search import Search
+from coordinator.scheduling.programs.look_ahead import LookAhead
+from coordinator.scheduling.turn.search import Search
 from gridaccord.scenario import feeder_plans
 from gridaccord.scenario.look_ahead.feeder import FeederDay
 from gridaccord.simulation.feeder_clearing import FeederClearing

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.interval.party.changed_grid import changed_grid, lines_of
 from coordinator.interval.statements.grids import BranchChange, GridChange
+from coordinator.interval.validator.changed_grid import changed_grid, lines_of
 from tests.gridaccord.markets.support.markets import market_of
 from tests.gridaccord.markets.support.payers import unit
 from topology.dc import build_dc_network

@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from coordinator.commitment.pricing import step
 from coordinator.ledger.machine.versions import Rule
+from coordinator.scheduling.pricing import step
 from gridaccord.simulation.incidents.log import IncidentLog
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.support import gridaccord

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.reserves import Reserves
+from coordinator.scheduling.reserves import Reserves
 from gridaccord.scenario.day_ahead import inputs
 from tests.gridaccord.markets.support.markets import market_of
 from tests.gridaccord.markets.support.shared_charges import AREAS, LINE, UNITS, paid, simulated, with_reserve

@@ -123,7 +123,8 @@ def test_the_demand_of_a_region_that_clears_alone_pays_for_the_sold_room(tmp_pat
     """The only region has sold room for 40 MW at 30 in both hours, and pays its positions without the hub too."""
     tables = LANE | {"buses": LANE["buses"].replace("hills", "coast"), "series": hours("demand:south", 600, 600)}
     monkeypatch.setattr(
-        "coordinator.interval.party.region_duty.sits_out", lambda _, here, gate: gate.start_s == here.parameters.opens_s
+        "coordinator.interval.validator.region_duty.sits_out",
+        lambda _, here, gate: gate.start_s == here.parameters.opens_s,
     )
     study = ga.Study(written(tmp_path / "case", tables), **KEYS, day_ahead=True)
     run = study.run(output=tmp_path / "run", in_process=True)

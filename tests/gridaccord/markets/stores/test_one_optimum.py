@@ -8,7 +8,7 @@ import pytest
 
 import gridaccord as ga
 from benchmarks.seasonal import seasonal_network
-from coordinator.commitment.programs import look_ahead
+from coordinator.scheduling.programs import look_ahead
 from gridaccord.scenario.look_ahead import outlook
 from gridaccord.simulation import cycles
 from gridaccord.simulation.clearing import DirectClearing

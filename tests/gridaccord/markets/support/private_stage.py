@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from coordinator.commitment.whole_day import plan_as_consortium
+from coordinator.scheduling.whole_day import plan_as_consortium
 from gridaccord.scenario.day_ahead import planning
 
 

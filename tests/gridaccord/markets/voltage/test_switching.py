@@ -15,8 +15,8 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
-from coordinator.interval.party.changed_grid import changed_grid, lines_of
 from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.validator.changed_grid import changed_grid, lines_of
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from tests.gridaccord.support import hour
 from tests.support.feeders import feeder_case

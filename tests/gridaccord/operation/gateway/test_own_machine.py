@@ -15,9 +15,9 @@ from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEvent, MeterEvents, log_of
-from coordinator.node.api.excerpt import Excerpt
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.excerpt import Excerpt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity

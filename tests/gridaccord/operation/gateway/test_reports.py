@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from coordinator.node.api.alerts import Kind
-from coordinator.node.api.gateway_alerts import ALERTS_FILE, gateway_alerts
+from coordinator.node.services.alerts import Kind
+from coordinator.node.services.gateway_alerts import ALERTS_FILE, gateway_alerts
 from gridaccord.operation.gateway.adapters.adapter import DeviceError
 from gridaccord.operation.gateway.adapters.reports import LevelReport, Report
 from gridaccord.operation.gateway.alerts import Alerts

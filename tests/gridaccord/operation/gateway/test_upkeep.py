@@ -9,7 +9,7 @@ from signal import SIGTERM, SIGUSR1
 import pytest
 
 from coordinator.interval.chain.region_records import Parameters
-from coordinator.node.api.causes import Causes
+from coordinator.node.services.causes import Causes
 from gridaccord.operation.gateway.restarting import due_back_s, wait_before_restart_s
 from tests.gridaccord.backup.test_recovery import lose_disk
 from tests.gridaccord.operation.gateway.city import MEMBERS, City, alerts, gas_mw, sleep_until

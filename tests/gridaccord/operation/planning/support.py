@@ -24,8 +24,8 @@ from coordinator.extensions.day_ahead.board import Board
 from coordinator.extensions.day_ahead.books import DayAhead
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from examples.unattended.physics import Grid

@@ -8,7 +8,7 @@ import pytest
 import gridaccord as ga
 from benchmarks.week.consortium import Program
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from gridaccord.operation.gateway.day_planning import DayPlanning
 from gridaccord.operation.gateway.plan import plan as described
 from gridaccord.operation.gateway.settings import GatewaySettings

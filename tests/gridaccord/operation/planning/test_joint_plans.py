@@ -29,8 +29,8 @@ from coordinator.interval.chain.region.feeder_uplift import REFUNDED_EVENT, Refu
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.ledger.machine import accounts
 from coordinator.market.offers import Step
-from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord_base.errors import ConfigurationError

@@ -2,11 +2,11 @@
 
 import pytest
 
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.extensions.day_ahead.books import DERATES, Derates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
+from coordinator.scheduling.pricing.availability import Derate
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.operation.planning.support import FILES, M, at, hours, pilot, series, sold_mw

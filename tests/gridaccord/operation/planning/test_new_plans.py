@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.pricing.availability import Derate
 from coordinator.extensions.day_ahead.books import (
     DERATE_KEY,
     DERATES,
@@ -21,6 +20,7 @@ from coordinator.interval.statements.grids import BranchChange, GridChange, Limi
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.scheduling.pricing.availability import Derate
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from tests.gridaccord.operation.planning.support import HOUR_S, REGIONS, M, at, hours, pilot, series
 from tests.support.run_records import read_run

@@ -5,7 +5,7 @@ import pytest
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from tests.gridaccord.markets.support.planned_draws import draw_market
 from tests.gridaccord.markets.support.planned_law import Stage, assert_law
 from tests.gridaccord.markets.support.planned_markets import HeatPump, Store, Unit, region_of, tables_of

@@ -2,14 +2,14 @@
 
 import pytest
 
-from coordinator.commitment.model import State
 from coordinator.extensions.day_ahead.books import RELEASE, Release
 from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
-from coordinator.node.api.alerts import Kind
+from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.errors import CallFailed
+from coordinator.scheduling.model import State
 from gridaccord.cli.plan import _values
 from gridaccord.operation.planning.states import Reports
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks

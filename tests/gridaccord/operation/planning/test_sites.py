@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.model import Assets, Output, State, Unit
-from coordinator.commitment.pricing.result import Bid
 from coordinator.extensions.day_ahead.books import MODELS, Models
 from coordinator.interval.chain.region import CONNECTION, GRID_CHANGE
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
+from coordinator.scheduling.model import Assets, Output, State, Unit
+from coordinator.scheduling.pricing.result import Bid
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from tests.gridaccord.operation.planning.support import HOUR_S, M, at, hours, pilot, prices, series, sold_mw, write
 from tests.support.diagnostics import raised

@@ -6,7 +6,7 @@ import gridaccord as ga
 from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.interval.statements.topics import Interval
 from gridaccord.cli.plan import _market
-from tests.coordinator.commitment.markets import RESERVE, priced_day, written
+from tests.coordinator.scheduling.markets import RESERVE, priced_day, written
 
 
 @pytest.mark.slow

@@ -7,14 +7,14 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from coordinator.commitment.pricing.certificate import check_region, check_terms
-from coordinator.commitment.rehearsal import KnownGrid
+from coordinator.scheduling.pricing.certificate import check_region, check_terms
+from coordinator.scheduling.rehearsal import KnownGrid
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Scenario
-from tests.coordinator.commitment.markets import BRANCHES, M, priced_day, series, two_areas, written
-from tests.coordinator.commitment.test_prices import RULES, results
+from tests.coordinator.scheduling.markets import BRANCHES, M, priced_day, series, two_areas, written
+from tests.coordinator.scheduling.test_prices import RULES, results
 
 pytestmark = pytest.mark.slow
 

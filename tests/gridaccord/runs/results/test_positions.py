@@ -10,8 +10,8 @@ from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.tables import FOLDER, read_tables
-from tests.coordinator.commitment.markets import M, series, two_areas, written
-from tests.coordinator.commitment.test_prices import more, moved, repriced
+from tests.coordinator.scheduling.markets import M, series, two_areas, written
+from tests.coordinator.scheduling.test_prices import more, moved, repriced
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.test_report import Shown, in_a_browser, opened

@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.interval.party.changed_grid import changed_grid
-from coordinator.interval.party.rounding import is_same
 from coordinator.interval.statements.grids import BranchChange, GridChange
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Interval, Step
+from coordinator.interval.validator.changed_grid import changed_grid
+from coordinator.interval.validator.rounding import is_same
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.coordinator.interval.interval_support import IntervalNet
 from tests.coordinator.interval.test_restarts import restart

@@ -16,12 +16,12 @@ from actors.cluster.machines.homes import check_quorum
 from actors.cluster.machines.placement import choose_hosts
 from actors.cluster.settings import Cluster
 from actors.simulated.processes import PROCESS
-from coordinator.escrow.ledger.finalized import hub_books
-from coordinator.interval.party.hub_party import HubParty
-from coordinator.interval.party.tree import top_duty
+from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.statements.decisions import Agreed
+from coordinator.interval.validator.hub_party import HubParty
+from coordinator.interval.validator.tree import top_duty
 from coordinator.ledger.storage.store import Store
-from coordinator.node.api.member_alerts import dispute_alerts
+from coordinator.node.services.member_alerts import dispute_alerts
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime

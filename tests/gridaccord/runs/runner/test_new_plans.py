@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.check import check_plan
+from coordinator.scheduling.check import check_plan
 from gridaccord.runs.runner.grid_changes import with_faults
 from gridaccord.scenario.market import market_of as scenario_market
 from gridaccord.scenario.new_plans import days_with_outages

@@ -11,7 +11,7 @@ import pytest
 import gridaccord as ga
 from actors.fleet.storage import UNITS_PER_WH
 from benchmarks.divided_run import BATTERY, write_scenario
-from coordinator.commitment.stage import quiet
+from coordinator.scheduling.stage import quiet
 from gridaccord.api import run_parts, running
 from gridaccord.report.areas import area_of_feeders
 from gridaccord.report.command import create_report

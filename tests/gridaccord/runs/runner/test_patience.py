@@ -187,7 +187,7 @@ def test_a_region_that_cannot_clear_does_not_wait_for_a_deadline(tmp_path, monke
     def fail(*_, **__):
         raise SolverError("voltages have not settled")
 
-    monkeypatch.setattr("coordinator.interval.party.region_party.RegionAgent.submit", fail)
+    monkeypatch.setattr("coordinator.interval.validator.region_party.RegionAgent.submit", fail)
     with pytest.raises(ga.GridAccordError, match=r"has no schedule for .* UTC: .*voltages have not settled"):
         ga.run(scenario_file(tmp_path, intervals=1, organizations=1), tmp_path / "run", in_process=True)
 

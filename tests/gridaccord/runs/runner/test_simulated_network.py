@@ -18,7 +18,7 @@ from actors.simulated.processes import PROCESS
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.market.errors import SolverError
-from coordinator.node.chain.execution import Execution
+from coordinator.node.hosting.execution import Execution
 from coordinator.node.node import Node
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
@@ -224,7 +224,7 @@ def test_a_run_ends_with_the_reason_why_its_nodes_cannot_clear(first, tmp_path, 
         raise SolverError("voltages have not settled")
 
     for step in (first, "suspended_schedule", "clear_alone"):
-        monkeypatch.setattr(f"coordinator.interval.party.region_party.{step}", fail)
+        monkeypatch.setattr(f"coordinator.interval.validator.region_party.{step}", fail)
     with pytest.raises(ga.GridAccordError, match=r"has no schedule for .* UTC: .*voltages have not settled"):
         ga.run(small(tmp_path, market={"step_s": 2}), tmp_path / "run")
 

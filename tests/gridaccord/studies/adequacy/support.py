@@ -2,7 +2,7 @@
 
 import pandas as pd
 
-from coordinator.commitment.stage import quiet
+from coordinator.scheduling.stage import quiet
 from gridaccord import Study
 from gridaccord.studies.adequacy.sampling import assess
 from gridaccord.studies.tasks.options import TaskOptions

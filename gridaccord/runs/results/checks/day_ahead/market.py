@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from dataclasses import astuple, replace
 from functools import cached_property
 
-from coordinator.commitment.model import SECONDS_PER_HOUR, CommitmentError
-from coordinator.commitment.pricing.certificate import check_region, check_terms
-from coordinator.commitment.pricing.result import Priced
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
+from coordinator.scheduling.model import SECONDS_PER_HOUR, CommitmentError
+from coordinator.scheduling.pricing.certificate import check_region, check_terms
+from coordinator.scheduling.pricing.result import Priced
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
 from gridaccord.runs.results.checks.day_ahead.market_rules import (
     awards_of_feeder_micro,

@@ -9,13 +9,13 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from fractions import Fraction
 from itertools import accumulate, pairwise
 
-from coordinator.commitment.pricing.result import FeederSale, Priced, Product, Terms
 from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.pools import REFUNDS, StatedReserve
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
+from coordinator.scheduling.pricing.result import FeederSale, Priced, Product, Terms
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
 from topology.grid import ELECTRICITY

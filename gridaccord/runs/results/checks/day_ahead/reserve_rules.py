@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from coordinator.commitment.pricing.result import Position, Priced
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.scheduling.pricing.result import Position, Priced
 from gridaccord.runs.results.checks.day_ahead.market_rules import AWARD_ROUNDING_W, undeliverable_w
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.region_history import RegionHistory

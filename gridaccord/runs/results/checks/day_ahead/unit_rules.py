@@ -12,13 +12,13 @@ from itertools import accumulate, groupby, pairwise
 from math import ceil, floor, inf
 from typing import NamedTuple
 
-from coordinator.commitment.model import Directive, Output, Unit, UnitPlan
 from coordinator.extensions.day_ahead.books import DayPlan
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.near_bounds import MISS_SHARE
 from coordinator.market.offers import MOST_MISS_W, MarketRules
+from coordinator.scheduling.model import Directive, Output, Unit, UnitPlan
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
 
