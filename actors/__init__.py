@@ -2,7 +2,7 @@
 
 codes        the codes of this package's diagnostics
 fleet/       the model of a region's devices: offers, dispatch, readings
-simulated/   a clock and a network for many nodes in one thread
+virtual_time/  a clock and a network for many nodes in one thread
 cluster/     the machines and processes on which the actors run
 devices/     the actors of devices, each with some fleets
 regions/     the actors of regions, between their devices and their chain

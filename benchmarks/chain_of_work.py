@@ -18,8 +18,8 @@ from unittest.mock import patch
 
 import gridaccord as ga
 from actors.regions.region_gateway import RegionGateway
-from actors.simulated import network
-from actors.simulated.processes import PROCESS
+from actors.virtual_time import network
+from actors.virtual_time.processes import PROCESS
 from gridaccord.api.running import RunListener
 from gridaccord.runs.runner.turns import Turns
 

@@ -12,7 +12,6 @@ interval/    one market interval, from offers to bills
 extensions/  optional ledger modules: the day-ahead stage, contracts, retail and the treasury
 settings/    the settings of chains that scenarios and consortium files share
 migration/   reads the chains of the first release, and carries their books over
-simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services
 """
 

@@ -16,6 +16,7 @@ studies/     product: markets in memory, from one hour to sweeps of years
 runs/        product: a scenario on real chains, and its verified results
 operation/   product: plans, meters and devices beside a member's node
 billing/     product: from meter files to invoices, e-mails and bank orders
+fault_injection/  simulated chains with random faults, reproducible from a seed
 report/      the reports of runs and studies as web pages, and their comparison
 backup/      backs up and restores the folder of a node
 web/         serves pages for the public, for customers and for operators

@@ -7,7 +7,7 @@ from concurrent.futures import Executor, Future
 from typing import Any
 
 from actors.cluster.cpu_accounts import TimedThreads
-from actors.simulated.loop import InlineExecutor
+from actors.virtual_time.loop import InlineExecutor
 from coordinator.runtime import Runtime, runtime
 
 _NODES_IN_USUAL_TIMEOUT = 4

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from actors.simulated.processes import Process
 from actors.validators.running_node import RunningNode
+from actors.virtual_time.processes import Process
 
 
 class NodeTask(RunningNode):

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any, TextIO
 from unittest.mock import patch
 
-from actors.simulated.clock import Clock
-from actors.simulated.network import Network
-from actors.simulated.processes import PROCESS, Process
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.network import Network
+from actors.virtual_time.processes import PROCESS, Process
 from benchmarks.week.founding import home
 from benchmarks.week.global_clock import simulated_time
 from coordinator.escrow.chain.registration import is_hub

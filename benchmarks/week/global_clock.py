@@ -11,9 +11,9 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from actors.simulated.clock import Clock
-from actors.simulated.computer import SimulatedComputer
-from actors.simulated.loop import InlineExecutor
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.computer import SimulatedComputer
+from actors.virtual_time.loop import InlineExecutor
 
 _READERS_OF_DATES = (
     "gridaccord.cli.consortium.amending",

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 from unittest.mock import patch
 
-from actors.simulated.processes import PROCESS
+from actors.virtual_time.processes import PROCESS
 from benchmarks.week.commands import edited, gridaccord
 from benchmarks.week.consortium import Program
 from benchmarks.week.operators import Operators

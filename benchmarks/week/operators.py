@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest.mock import patch
 
-from actors.simulated.clock import Clock
+from actors.virtual_time.clock import Clock
 from benchmarks.week.commands import gridaccord
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.noon_grid import NoonGrid

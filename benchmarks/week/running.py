@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from actors.simulated.clock import Clock
+from actors.virtual_time.clock import Clock
 from benchmarks.week.commands import edited
 from benchmarks.week.consortium import Program, SimulatedConsortium, simulated_consortium
 from benchmarks.week.disks import abandon_recovery, back_up, go_on_from_backup

@@ -15,7 +15,7 @@ from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
-from actors.simulated.clock import Clock
+from actors.virtual_time.clock import Clock
 from benchmarks.week.books import read_incomes_eur
 from benchmarks.week.commands import edited
 from benchmarks.week.consortium import simulated_consortium

@@ -14,11 +14,12 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator import consensus, escrow, ledger, market, simulation
-from coordinator.simulation.escrow.interchain import run_interchain_seed
-from coordinator.simulation.options import Fault, parse_faults
-from coordinator.simulation.simulation import Outcome, run_seed
-from coordinator.simulation.trace import LEGEND
+from coordinator import consensus, escrow, ledger, market
+from gridaccord import fault_injection as simulation
+from gridaccord.fault_injection.options import Fault, parse_faults
+from gridaccord.fault_injection.payments.interchain import run_interchain_seed
+from gridaccord.fault_injection.simulation import Outcome, run_seed
+from gridaccord.fault_injection.trace import LEGEND
 from gridaccord.terminal import AsJson, echo
 from gridaccord_base.json_text import json_text
 

@@ -27,7 +27,7 @@ commitment   the costs of starts and the side payments of each planned day
 setting      all that a scenario fixes before the first interval, and the plans that follow from it
 redispatch   the real levels and offers of stores under a zonal rule
 outcome      the result of one interval
-day/         plans each day, runs its units in real time, and closes it
+two_settlement/  plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 security/    takes each dispatch through all outages, and gives the verdict
 connections  the export and import limits of connections

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import SystemRandom
 
-from actors.simulated.clock import Clock
-from actors.simulated.computer import SimulatedComputer
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.computer import SimulatedComputer
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.runtime import runtime
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from actors.simulated.clock import Clock
+from actors.virtual_time.clock import Clock
 from benchmarks.week.books import chain_folder, read_books
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.global_clock import simulated_time

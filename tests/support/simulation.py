@@ -1,4 +1,4 @@
-"""Runs the nodes and gateways of a test as simulated processes, on the clock and the network of `actors.simulated`.
+"""Runs the nodes and gateways of a test as simulated processes, on the clock and the network of `actors.virtual_time`.
 
 Inside `simulated()`, a test reads as one with real processes. Programs run whenever the test waits: in `asyncio.run`,
 in `time.sleep`, in a command of `tests.gridaccord.support.gridaccord`, or for the end of a program. Work takes no time.
@@ -31,9 +31,9 @@ from urllib.parse import urlsplit
 
 from prometheus_client import generate_latest
 
-from actors.simulated.clock import Clock
-from actors.simulated.network import Network
-from actors.simulated.processes import PROCESS, Process
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.network import Network
+from actors.virtual_time.processes import PROCESS, Process
 from benchmarks.processes import SERVE, Forked
 from benchmarks.week.global_clock import outside_event_loop, simulated_time
 from coordinator.node.node import serve_folder

@@ -26,7 +26,7 @@ class RegionHalted(Contradiction):
 
 
 class InvariantViolated(GridAccordError, AssertionError):
-    """An invariant of `coordinator.simulation.escrow.invariants` does not hold. `name` is its id, I1 to I10."""
+    """An invariant of `gridaccord.fault_injection.payments.invariants` does not hold. `name` is its id, I1 to I10."""
 
     def __init__(self, name: str, reason: str) -> None:
         super().__init__(f"{name}: {reason}")

@@ -23,7 +23,7 @@ from gridaccord.operation.planning.day import Begin, DayInPlanning, Request
 from gridaccord.operation.planning.states import FirstStates
 from gridaccord.operation.planning.terms import RegionTerms
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
-from gridaccord.simulation.day.conflicts import kept_on, with_possible_units
+from gridaccord.simulation.two_settlement.conflicts import kept_on, with_possible_units
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of
 

@@ -7,9 +7,9 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import ceil
 
 from actors.cluster.measurements import SUFFIX, read_periods
-from actors.simulated.clock import Clock
-from actors.simulated.computer import SimulatedComputer
-from actors.simulated.network import Network
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.computer import SimulatedComputer
+from actors.virtual_time.network import Network
 from gridaccord.runs.runner.driver import Run
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.garbage import rare_collections

@@ -14,9 +14,9 @@ from gridaccord.scenario.day_ahead.actual import broken_in_real_time
 from gridaccord.scenario.day_ahead.inputs import store_name
 from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.simulation.commitment import Sold
-from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.two_settlement.market_days import TOTALS
 from topology.arrays import FloatArray
 from topology.grid import Case
 from topology.units import W_PER_MW

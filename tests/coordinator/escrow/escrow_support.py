@@ -23,10 +23,10 @@ from coordinator.escrow.protocol.types import (
     decode_event,
     seal,
 )
-from coordinator.simulation.escrow.invariants import HubObservation, RegionObservation, check
-from coordinator.simulation.escrow.memory import HubMemory, RegionMemory
-from coordinator.simulation.escrow.scenarios import accept_signature
-from coordinator.simulation.escrow.world import HubChain, RegionChain, World, chain_id
+from gridaccord.fault_injection.payments.invariants import HubObservation, RegionObservation, check
+from gridaccord.fault_injection.payments.memory import HubMemory, RegionMemory
+from gridaccord.fault_injection.payments.scenarios import accept_signature
+from gridaccord.fault_injection.payments.world import HubChain, RegionChain, World, chain_id
 
 HUB_CHAIN = chain_id("hub")
 EUR = "EUR"

@@ -28,9 +28,9 @@ from coordinator.escrow.protocol.types import (
     Verdict,
     seal,
 )
-from coordinator.simulation.escrow.memory import HubMemory
-from coordinator.simulation.escrow.scenarios import NONCE, Scenario, build
-from coordinator.simulation.escrow.world import chain_id
+from gridaccord.fault_injection.payments.memory import HubMemory
+from gridaccord.fault_injection.payments.scenarios import NONCE, Scenario, build
+from gridaccord.fault_injection.payments.world import chain_id
 from tests.coordinator.escrow.escrow_support import (
     EUR,
     FIRST,

@@ -13,9 +13,9 @@ from coordinator.escrow.protocol.errors import InvalidSettlement, InvariantViola
 from coordinator.escrow.protocol.records import RegionState
 from coordinator.escrow.protocol.region_record import apply_decision
 from coordinator.escrow.protocol.types import Decided, Outcome, Verdict
-from coordinator.simulation.escrow import model
-from coordinator.simulation.escrow.scenarios import SCENARIOS, Scenario
-from coordinator.simulation.escrow.world import World
+from gridaccord.fault_injection.payments import model
+from gridaccord.fault_injection.payments.scenarios import SCENARIOS, Scenario
+from gridaccord.fault_injection.payments.world import World
 from tests.coordinator.escrow import test_escrow_hub as hub_rules
 from tests.coordinator.escrow import test_escrow_pitfalls as pitfalls
 

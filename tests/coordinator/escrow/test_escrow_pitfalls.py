@@ -25,8 +25,8 @@ from coordinator.escrow.protocol.types import (
     Verdict,
     seal,
 )
-from coordinator.simulation.escrow.invariants import check_settled
-from coordinator.simulation.escrow.world import chain_id
+from gridaccord.fault_injection.payments.invariants import check_settled
+from gridaccord.fault_injection.payments.world import chain_id
 from tests.coordinator.escrow.escrow_support import (
     EUR,
     FIRST,

@@ -23,7 +23,7 @@ from coordinator.escrow.protocol.types import (
     SettlementId,
     Verdict,
 )
-from coordinator.simulation.escrow.invariants import CountedVerdict, Decision, EnteredState, check, check_settled
+from gridaccord.fault_injection.payments.invariants import CountedVerdict, Decision, EnteredState, check, check_settled
 from tests.coordinator.escrow.escrow_support import EUR, FIRST, Chains, hub_books, payment
 
 REGIONS = "ABC"

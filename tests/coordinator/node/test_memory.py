@@ -30,7 +30,7 @@ SHORTER_CYCLES = {
     "coordinator.node.hosting.host._FORGET_BLOCKS": 16,
     "coordinator.consensus.core.certify.STORED_PAYLOADS": 16,
     "coordinator.node.node._SHARED_SIGNATURES": 32,
-    "actors.simulated.computer._VOTES_KEPT": 32,
+    "actors.virtual_time.computer._VOTES_KEPT": 32,
     "coordinator.interval.metering.recent_theft._INTERVALS": 4,
 }
 """With their real sizes, these stores take hundreds of intervals to fill."""
@@ -67,7 +67,7 @@ def held_bytes(node):
     size = 0
     while waiting:
         one = waiting.pop()
-        is_simulation = str(type(one).__module__).startswith(("actors.simulated", "benchmarks", "tests"))
+        is_simulation = str(type(one).__module__).startswith(("actors.virtual_time", "benchmarks", "tests"))
         if id(one) not in seen and not is_simulation and not isinstance(one, NOT_OF_A_NODE):
             seen.add(id(one))
             size += sys.getsizeof(one)

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from actors.simulated.computer import SimulatedComputer
-from actors.simulated.processes import PROCESS
+from actors.virtual_time.computer import SimulatedComputer
+from actors.virtual_time.processes import PROCESS
 from coordinator.node.hosting.clock_check import TOLERANCE_S, WAIT_S
 from tests.coordinator.node.two_towns import TwoTowns
 from tests.gridaccord.support import gridaccord

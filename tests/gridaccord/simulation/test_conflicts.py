@@ -7,7 +7,7 @@ import pytest
 import gridaccord as ga
 from coordinator.scheduling.model import Assets, Output, State, Unit
 from coordinator.scheduling.programs.feasibility import is_possible
-from gridaccord.simulation.day.conflicts import with_possible_units
+from gridaccord.simulation.two_settlement.conflicts import with_possible_units
 from tests.gridaccord.simulation.stages import two_areas
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.simulation.day.market_days import MarketDays
+from gridaccord.simulation.two_settlement.market_days import MarketDays
 from tests.gridaccord.simulation.stages import two_areas
 from tests.support.diagnostics import codes_of
 

@@ -19,7 +19,7 @@ from coordinator.scheduling.bands import Band, bands, within
 from coordinator.scheduling.model import Output
 from coordinator.scheduling.pricing import result
 from coordinator.scheduling.pricing.awards import Award
-from gridaccord.simulation.day.positions import anchors_of, period_positions
+from gridaccord.simulation.two_settlement.positions import anchors_of, period_positions
 
 DAY_S = 86_400
 Schedules = Mapping[Interval, Mapping[str, Scheduled]]

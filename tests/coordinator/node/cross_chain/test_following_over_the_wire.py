@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from actors.simulated.processes import Process
+from actors.virtual_time.processes import Process
 from coordinator.consensus.core.round import NO_VALUE
 from coordinator.consensus.messages import Vote, encode
 from coordinator.consensus.signing import VoteKind, vote_bytes

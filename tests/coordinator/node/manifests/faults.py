@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 
-from actors.simulated.network import Network
+from actors.virtual_time.network import Network
 from coordinator.ledger.machine.misconduct import offences
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, REGIONS, Consortium
 from tests.coordinator.node.manifests.plan import Fault, FaultKind

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import cycle, islice
 
-from actors.simulated.network import Network
+from actors.virtual_time.network import Network
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.escrow.protocol.types import SettlementId
 from coordinator.interval.chain.hub_books import HubIntervals

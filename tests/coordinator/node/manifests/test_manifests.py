@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from actors.simulated.network import Network
+from actors.virtual_time.network import Network
 from benchmarks.cluster import Cluster
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.interval.chain.hub_books import HubIntervals

@@ -43,7 +43,7 @@ def water_value_ranges(market):
         by_hour[HOURS - len(periods)] = periods, *others
         return LookAhead(periods, *others, **named)
 
-    with patch("gridaccord.simulation.day.stores.LookAhead", noted):
+    with patch("gridaccord.simulation.two_settlement.stores.LookAhead", noted):
         simulated(market)
     ranges = np.full((HOURS, 2), np.nan)
     for hour, (periods, sites, limits, initial_wh, *others) in by_hour.items():

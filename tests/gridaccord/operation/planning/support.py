@@ -16,8 +16,8 @@ from zoneinfo import ZoneInfo
 
 import yaml
 
-from actors.simulated.clock import Clock
-from actors.simulated.processes import Process
+from actors.virtual_time.clock import Clock
+from actors.virtual_time.processes import Process
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.global_clock import simulated_time
 from coordinator.extensions.day_ahead.board import Board

@@ -15,7 +15,7 @@ import gridaccord as ga
 from actors.cluster.machines.homes import check_quorum
 from actors.cluster.machines.placement import choose_hosts
 from actors.cluster.settings import Cluster
-from actors.simulated.processes import PROCESS
+from actors.virtual_time.processes import PROCESS
 from coordinator.escrow.chain.finalized import hub_books
 from coordinator.interval.statements.decisions import Agreed
 from coordinator.interval.validator.hub_party import HubParty

@@ -10,7 +10,7 @@ from coordinator.scheduling.check import check_plan
 from gridaccord.runs.runner.grid_changes import with_faults
 from gridaccord.scenario.market import market_of as scenario_market
 from gridaccord.scenario.new_plans import days_with_outages
-from gridaccord.simulation.day.schedules import schedules
+from gridaccord.simulation.two_settlement.schedules import schedules
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.simulation.stages import random_days
 

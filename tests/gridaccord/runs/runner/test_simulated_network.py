@@ -14,7 +14,7 @@ import pytest
 
 import gridaccord as ga
 from actors.regions.region_gateway import RegionGateway
-from actors.simulated.processes import PROCESS
+from actors.virtual_time.processes import PROCESS
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.market.errors import SolverError
