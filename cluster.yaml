@@ -25,7 +25,7 @@ file_mounts:
   ~/.ray/auth_token: ~/.ray/auth_token
   ~/gridaccord: .
 
-# The slash matters: without it, `results` would also drop the package gridaccord/runs/results.
+# The slash matters: without it, `results` would also drop the package gridaccord/results.
 rsync_exclude: [/.git, /.venv, /results, /build, __pycache__, ".*_cache"]
 
 # On every machine, at each `ray up`: Python and make are all it takes.

@@ -21,7 +21,7 @@ from actors.regions.region_gateway import RegionGateway
 from actors.virtual_time import network
 from actors.virtual_time.processes import PROCESS
 from gridaccord.api.running import RunListener
-from gridaccord.runs.runner.turns import Turns
+from gridaccord.runs.turns import Turns
 
 _GATEWAY = ContextVar("gateway", default="")
 

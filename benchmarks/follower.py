@@ -32,12 +32,12 @@ from coordinator.node.cross_chain.followed_ledger import Claim, FollowedLedger
 from coordinator.node.services.recent_results import reply_with_results
 from coordinator.node.setup.modules import MODULES
 from coordinator.runtime import runtime
-from gridaccord.runs.runner.consortium import HUB
-from gridaccord.runs.runner.driver import Driver
-from gridaccord.runs.runner.events import Events
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.simulated import simulating
+from gridaccord.runs.consortium import HUB
+from gridaccord.runs.driver import Driver
+from gridaccord.runs.events import Events
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.simulated import simulating
 from protos.gridaccord.v1 import service_pb2 as pb
 
 LedgerOption = Annotated[

@@ -27,7 +27,7 @@ import yaml
 from benchmarks.process_clocks import processes
 from benchmarks.processes import ROOT, environment
 from benchmarks.watching import Usage, event_times_s, watched
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 
 _HOURS = 24
 _LOOK_S = 0.2

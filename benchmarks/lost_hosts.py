@@ -23,7 +23,7 @@ import typer
 from benchmarks.cases import progress
 from benchmarks.host_cluster import HEAD, REMEDIES, WORKERS, HostCluster, host_cluster
 from benchmarks.interruptions import RECOVERY_S, differences
-from gridaccord.runs.results.events import read_events
+from gridaccord.results.events import read_events
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
 
 ATTEMPTS = 3

@@ -131,7 +131,7 @@ def measure(regions: int, committee: int = 1, intervals: int = 1) -> Row:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = _FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, _FILES_MAX)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    for module in ("gridaccord.report.command", "gridaccord.runs.runner.prepare", "actors.backends.local_backend"):
+    for module in ("gridaccord.report.command", "gridaccord.runs.prepare", "actors.backends.local_backend"):
         import_module(module)
     with tempfile.TemporaryDirectory() as folder:
         keys = _scenario(Path(folder), regions, committee, intervals)

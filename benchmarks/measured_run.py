@@ -28,10 +28,10 @@ from benchmarks.process_clocks import Clocks, Role, clocks, cpu_difference, peak
 from benchmarks.run_parts import RayParts, encoded_bytes, measure_parts, measure_ray
 from coordinator.settings.chains import Pace
 from gridaccord.ledgers.run_ledgers import chain_files
-from gridaccord.runs.runner.driver import Driver, Run
-from gridaccord.runs.runner.events import Events, Value
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.driver import Driver, Run
+from gridaccord.runs.events import Events, Value
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import Devices, Market, Scenario
 
 KIND = "run"

@@ -9,7 +9,7 @@ from actors.cluster.machines.homes import elsewhere
 from benchmarks.host_cluster import HEAD, WORKERS, host_cluster
 from benchmarks.interruptions import differences
 from tests.actors.cluster.ray_nodes import descendants, title
-from tests.gridaccord.runs.runner.support import run, scenario_file
+from tests.gridaccord.runs.support import run, scenario_file
 from tests.support.programs import needs
 
 pytestmark = [
@@ -30,7 +30,7 @@ def cluster():
 @pytest.mark.processes(ci="launcher")
 def test_ray_up_gives_each_host_the_source_and_a_node_of_ray(cluster):
     for host in (HEAD, *WORKERS):
-        assert (cluster.home(host) / "gridaccord/gridaccord/runs/results/tables.py").is_file()
+        assert (cluster.home(host) / "gridaccord/gridaccord/results/tables.py").is_file()
         assert sum("raylet/raylet " in title(one) for one in descendants(cluster.first_process(host))) == 1
 
 

@@ -54,16 +54,16 @@ BEYOND_CI = {
         coordinator/extensions/treasury/test_approvers_live
         docs/test_walks examples/test_consortium examples/test_daily_plans examples/test_founding examples/test_gateway
         gridaccord/billing/invoices/test_live gridaccord/billing/readings/test_live_node
-        gridaccord/operation/gateway/test_live_bidding gridaccord/runs/runner/test_interruptions
-        gridaccord/runs/runner/test_ready gridaccord/web/test_consent gridaccord/web/test_pages test_other_machines
+        gridaccord/operation/gateway/test_live_bidding gridaccord/runs/test_interruptions
+        gridaccord/runs/test_ready gridaccord/web/test_consent gridaccord/web/test_pages test_other_machines
         gridaccord/backup/test_safe_keys examples/test_county
     """,
     "Ray": """
         actors/cluster/test_ray_cluster actors/cluster/test_shared_disk actors/cluster/test_warming_up
         examples/test_notebooks examples/test_tutorial gridaccord/inputs/series_files/test_scenarios
-        gridaccord/runs/runner/test_daily_plans gridaccord/runs/runner/test_examples gridaccord/runs/runner/test_groups
-        gridaccord/runs/runner/test_processes gridaccord/runs/runner/test_patience
-        gridaccord/runs/runner/test_committees gridaccord/runs/runner/test_two_stages gridaccord/simulation/test_on_ray
+        gridaccord/runs/test_daily_plans gridaccord/runs/test_examples gridaccord/runs/test_groups
+        gridaccord/runs/test_processes gridaccord/runs/test_patience
+        gridaccord/runs/test_committees gridaccord/runs/test_two_stages gridaccord/simulation/test_on_ray
         gridaccord/studies/adequacy/test_sampling gridaccord/studies/benefit/test_by_hand
         gridaccord/studies/parts/test_jobs gridaccord/studies/sweep/test_sweeping
         gridaccord/studies/sizing/test_workers gridaccord/markets/feeders/test_many

@@ -21,7 +21,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
-from gridaccord.runs.results.region_history import RegionHistory, read_region_history
+from gridaccord.results.region_history import RegionHistory, read_region_history
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.generators.text import code_list, inline, sentence, table
 from gridaccord.figures.definitions import FIGURES
-from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, MEASURED, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, MEASURED, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.studies.sweep.chains import PLACEMENT, VERIFIED
 from gridaccord.studies.sweep.columns import COMBINATION, ERROR, FOLDER, LMP, LMP_MEAN, OWN_COLUMNS, PROFIT, SEED
 

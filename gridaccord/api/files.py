@@ -33,7 +33,7 @@ def read_scenario(path: AnyPath) -> scenario.Scenario:
 
 def read_tables(run: AnyPath | None = None, *, folder: AnyPath | None = None) -> dict[str, pa.Table]:
     """Return each table of a run by its name. `run`, or `folder`, is the run's folder or the folder `tables` in it."""
-    from gridaccord.runs.results import tables
+    from gridaccord.results import tables
 
     run = folder if run is None else run
     if run is None or folder not in (None, run):

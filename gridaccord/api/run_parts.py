@@ -25,15 +25,13 @@ from coordinator.scheduling.disclosure import RegionDay
 from coordinator.scheduling.stage import Say, quiet
 from gridaccord.ledgers.run_ledgers import LEDGER, PARTS
 from gridaccord.report.command import create_report, report_of_parts
-from gridaccord.runs.results.checks.audits import Auditors
-from gridaccord.runs.results.checks.verdict import Verification
-from gridaccord.runs.results.tables import FOLDER
-from gridaccord.runs.runner.driver import Run
-from gridaccord.runs.runner.parts import RunPart, prepare_part, studied_parts, without_planners
-from gridaccord.runs.runner.prepare import PlannedRun, plan_run
-from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
-from gridaccord.runs.runner.seams import parts_of
-from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
+from gridaccord.results.tables import FOLDER
+from gridaccord.runs.driver import Run
+from gridaccord.runs.parts import RunPart, prepare_part, studied_parts, without_planners
+from gridaccord.runs.prepare import PlannedRun, plan_run
+from gridaccord.runs.run_folder import RUNNING, RunFolder
+from gridaccord.runs.seams import parts_of
+from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
@@ -47,6 +45,8 @@ from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord.studies.tasks.task import Crash
+from gridaccord.verification.audits import Auditors
+from gridaccord.verification.verdict import Verification
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text

@@ -21,7 +21,7 @@ from coordinator.runtime import runtime
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
 from gridaccord.ledgers.errors import RunError
 from gridaccord.locking import locked_folder
-from gridaccord.runs.results.tables import FOLDER
+from gridaccord.results.tables import FOLDER
 from gridaccord.scenario.scenario import FaultKind, Scenario, check_kills, first_organizations
 from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.studies.tasks.options import TaskOptions
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from actors.backends.backend import Backend
     from actors.cluster.machines.workers import Worker
     from gridaccord.ledgers.joint_optimum import JointOptimum
-    from gridaccord.runs.results.checks.audits import Auditors
-    from gridaccord.runs.results.checks.verdict import Verification
-    from gridaccord.runs.runner.driver import Run
-    from gridaccord.runs.runner.events import Value
-    from gridaccord.runs.runner.run_folder import RunFolder
+    from gridaccord.runs.driver import Run
+    from gridaccord.runs.events import Value
+    from gridaccord.runs.run_folder import RunFolder
     from gridaccord.runs.workers import Workers
     from gridaccord.simulation.security.frames import SecurityResult
+    from gridaccord.verification.audits import Auditors
+    from gridaccord.verification.verdict import Verification
 
 _PLANNING = "the areas first decide which units run"
 
@@ -162,9 +162,9 @@ def run(
     require_posix()
     from gridaccord.api.run_start import ready_to_resume
     from gridaccord.report.command import create_report
-    from gridaccord.runs.results.checks.ac import check_ac_inputs
-    from gridaccord.runs.results.checks.audits import Auditors
-    from gridaccord.runs.runner.run_folder import RunFolder
+    from gridaccord.runs.run_folder import RunFolder
+    from gridaccord.verification.ac import check_ac_inputs
+    from gridaccord.verification.audits import Auditors
 
     if ac:
         check_ac_inputs(given.held_case or given.case)
@@ -195,7 +195,7 @@ def _run_in_parts(
     from actors.cluster.address import OWN_CLUSTER
     from gridaccord.api.run_parts import run_in_parts
     from gridaccord.api.run_start import ready_to_resume
-    from gridaccord.runs.runner.seams import check_part_keys
+    from gridaccord.runs.seams import check_part_keys
 
     check_part_keys(scenario)
     if in_process and (tasks.address or tasks.workers not in (None, 1)):
@@ -223,8 +223,8 @@ def _result(
     """Return the result of a run that has its report, and announce its new warnings. Raises StrictError."""
     from gridaccord.report.command import REPORT
     from gridaccord.report.incidents import read_diagnostics
-    from gridaccord.runs.results.overview import production_totals
-    from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
+    from gridaccord.results.overview import production_totals
+    from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
 
     diagnostics = tuple(read_diagnostics(folder.path))
     announced = {*stored_diagnostics(folder.path, Origin.INPUT, Origin.PLANS)}
@@ -287,7 +287,7 @@ def _run_intervals(
     auditors: Auditors,
 ) -> None:
     from actors.cluster.machines.packing import FEW_NODES
-    from gridaccord.runs.runner.prepare import prepare
+    from gridaccord.runs.prepare import prepare
 
     def begin_planning() -> Callable[[str], None]:
         listener.say(_PLANNING)
@@ -304,7 +304,7 @@ def _run_intervals(
 
 
 def _trade(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors | None) -> None:
-    from gridaccord.runs.runner.simulated import simulating
+    from gridaccord.runs.simulated import simulating
 
     with simulating(prepared) if prepared.scenario.cluster.is_simulated else nullcontext():
         drive(prepared, backend, listener, auditors, _run_in_thread if _has_event_loop() else _run_here)
@@ -320,8 +320,8 @@ def drive(
 ) -> None:
     """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
     from gridaccord.ledgers.run_ledgers import copies_of_chains
-    from gridaccord.runs.runner.driver import Driver
-    from gridaccord.runs.runner.events import Events
+    from gridaccord.runs.driver import Driver
+    from gridaccord.runs.events import Events
 
     first = prepared.folder.progress().next_interval
     waits_for_plan = bool(prepared.daily and prepared.daily.planned_intervals == first < len(prepared.intervals))

@@ -25,9 +25,9 @@ import cloudpickle
 
 from coordinator.ledger.storage.files import require_posix
 from gridaccord.api.running import SilentListener, run
-from gridaccord.runs.results.overview import run_overview
-from gridaccord.runs.results.performance import run_performance
-from gridaccord.runs.results.tables import MEASURED
+from gridaccord.results.overview import run_overview
+from gridaccord.results.performance import run_performance
+from gridaccord.results.tables import MEASURED
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies import codes
 from gridaccord.studies.sweep.chains import Row, Runs

@@ -15,8 +15,8 @@ import typer
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
 from gridaccord.cli.task_options import INTERRUPTED, Address, NewFolder, PartDays, Workers
-from gridaccord.runs.results.events import event_diagnostics
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.results.events import event_diagnostics
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
@@ -28,8 +28,8 @@ from gridaccord_base.text import count_of, some_of
 from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
-    from gridaccord.runs.runner.driver import Run
-    from gridaccord.runs.runner.events import Value
+    from gridaccord.runs.driver import Run
+    from gridaccord.runs.events import Value
 
 _FAULT_VERBS = {"fault": "begins", "recovered": "ends"}
 _SMALL_MW = 10
@@ -127,7 +127,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str, printed: Co
 def _proof_lines(result: running.RunResult) -> Iterator[str]:
     """Yield what one member proves, and whom it trusts. Its audit has the exact claim."""
     from gridaccord.ledgers.joint_optimum import gap_text
-    from gridaccord.runs.results.overview import read_table, run_overview
+    from gridaccord.results.overview import read_table, run_overview
 
     proof = result.member_proof
     if not (result.member and proof):

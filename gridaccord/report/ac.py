@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from gridaccord.report.figures import Tables
-from gridaccord.runs.results.tables import FOLDER, StoredTables
-from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
+from gridaccord.results.tables import FOLDER, StoredTables
+from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord_base.diagnostics import Diagnostic
 from topology.ac.check import Violations, summary
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from gridaccord.report.bidding import LEAST_ERROR, stated_error
 from gridaccord.report.claims import last_resorts, reservations
 from gridaccord.report.figures import Tables
-from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord.verification.verdict import Verification
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import doubts

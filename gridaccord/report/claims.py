@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 import pyarrow as pa
 
-from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.results.interval_outcome import RULES
 from gridaccord_base.grouping import grouped
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW

@@ -38,20 +38,14 @@ from gridaccord.report.security import page_security, read_security_summary
 from gridaccord.report.stores import store_figures
 from gridaccord.report.study import study_lines, study_page, study_summary
 from gridaccord.report.totals import total_texts, totals_json, trade_texts
+from gridaccord.results.collect import MANIFEST, write_record
+from gridaccord.results.overview import run_overview
+from gridaccord.results.performance import write_performance
+from gridaccord.results.production import trusted_market
+from gridaccord.results.tables import FOLDER, StoredTables
 from gridaccord.runs import codes
-from gridaccord.runs.results.checks.ac import write_ac_check
-from gridaccord.runs.results.checks.audits import Auditors
-from gridaccord.runs.results.checks.examination import examine_run
-from gridaccord.runs.results.checks.security import write_security_check
-from gridaccord.runs.results.checks.verdict import Verification
-from gridaccord.runs.results.checks.verification import verify_record, write_verification
-from gridaccord.runs.results.collect import MANIFEST, write_record
-from gridaccord.runs.results.overview import run_overview
-from gridaccord.runs.results.performance import write_performance
-from gridaccord.runs.results.production import trusted_market
-from gridaccord.runs.results.tables import FOLDER, StoredTables
-from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
-from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, stored_diagnostics
+from gridaccord.runs.run_folder import COMPLETE, RunFolder
+from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, stored_diagnostics
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord.screen import (
     ROWS,
@@ -71,6 +65,12 @@ from gridaccord.studies.adequacy.folder import AdequacyFolder
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_diagnostics
+from gridaccord.verification.ac import write_ac_check
+from gridaccord.verification.audits import Auditors
+from gridaccord.verification.examination import examine_run
+from gridaccord.verification.security import write_security_check
+from gridaccord.verification.verdict import Verification
+from gridaccord.verification.verification import verify_record, write_verification
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, restored
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of, counted

@@ -14,8 +14,8 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import CENT_MICRO, MICRO
+from gridaccord.results.region_history import RegionHistory
 from gridaccord.runs import codes
-from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.simulation.incidents.log import Notice
 from gridaccord_base.diagnostics import Code
 

@@ -22,16 +22,13 @@ from coordinator.market.outages import ROOM
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
-from gridaccord.runs.codes import COMMUNITY_REMAINDER, REPORT_OF_KEPT_DAYS, VALIDATOR_CONVICTED
-from gridaccord.runs.results.checks.security import RunSecurity
-from gridaccord.runs.results.checks.verdict import Verification
-from gridaccord.runs.results.collect import RunRecord, complete_manifest
-from gridaccord.runs.results.collect.with_feeders import WholeRecord, with_feeders
-from gridaccord.runs.results.events import lasting_diagnostics
-from gridaccord.runs.results.hub_history import EndedInterval
-from gridaccord.runs.results.interval_outcome import RULES, stated_voltages
-from gridaccord.runs.results.overview import notes_on_defaults, production_totals, read_table
-from gridaccord.runs.results.production import (
+from gridaccord.results.collect import RunRecord, complete_manifest
+from gridaccord.results.collect.with_feeders import WholeRecord, with_feeders
+from gridaccord.results.events import lasting_diagnostics
+from gridaccord.results.hub_history import EndedInterval
+from gridaccord.results.interval_outcome import RULES, stated_voltages
+from gridaccord.results.overview import notes_on_defaults, production_totals, read_table
+from gridaccord.results.production import (
     Costs,
     has_nameplates,
     known_stores,
@@ -40,10 +37,11 @@ from gridaccord.runs.results.production import (
     true_costs,
     trusted_market,
 )
-from gridaccord.runs.results.served import served_w
-from gridaccord.runs.results.tables import FOLDER, ROOM_OF, WARNINGS, write_tables
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
+from gridaccord.results.served import served_w
+from gridaccord.results.tables import FOLDER, ROOM_OF, WARNINGS, write_tables
+from gridaccord.runs.codes import COMMUNITY_REMAINDER, REPORT_OF_KEPT_DAYS, VALIDATOR_CONVICTED
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation import codes
@@ -60,6 +58,8 @@ from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.nameplates import note_nameplates, note_nameplates_after_outages
 from gridaccord.simulation.security.simulated import note_missing_pickup
+from gridaccord.verification.security import RunSecurity
+from gridaccord.verification.verdict import Verification
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
 from gridaccord_base.text import utc_text
 from topology.budgets import usage_of_dispatch, without_kept_budgets

@@ -14,9 +14,9 @@ from typing import cast
 import pyarrow.parquet as pq
 
 from actors.cluster.machines.disk import remove_folder
-from gridaccord.runs.results.collect import complete_manifest
-from gridaccord.runs.results.tables import FEEDER_DETAILS, FOLDER, SETTLEMENTS, TABLES, Table
-from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
+from gridaccord.results.collect import complete_manifest
+from gridaccord.results.tables import FEEDER_DETAILS, FOLDER, SETTLEMENTS, TABLES, Table
+from gridaccord.runs.run_folder import COMPLETE, RunFolder
 
 _ASIDE = f"{FOLDER}.stored"
 _VERDICT = ("chains", "checks", "failures")

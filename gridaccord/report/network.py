@@ -14,8 +14,8 @@ from gridaccord.report.figures import Json, Place, Tables, lines_by_interval
 from gridaccord.report.layout import Coordinates, positions
 from gridaccord.report.limits import with_outages
 from gridaccord.report.links import both_ways, real_prices
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_case
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.run_market import stored_case
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord_base.errors import GridAccordError
 from topology.grid import ELECTRICITY

@@ -16,17 +16,17 @@ from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.joint_optimum import JointOptimum
 from gridaccord.report.incidents import judge_budgets
-from gridaccord.runs.results.checks.seams import check_seams
-from gridaccord.runs.results.checks.verdict import Check, Edges, StoreEdges, Verification
-from gridaccord.runs.results.checks.verification import write_verification
-from gridaccord.runs.results.collect import complete_manifest
-from gridaccord.runs.results.overview import production_totals
-from gridaccord.runs.results.production import trusted_market
-from gridaccord.runs.results.tables import FOLDER
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.stored_diagnostics import Origin, store_diagnostics, stored_diagnostics
+from gridaccord.results.collect import complete_manifest
+from gridaccord.results.overview import production_totals
+from gridaccord.results.production import trusted_market
+from gridaccord.results.tables import FOLDER
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.stored_diagnostics import Origin, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.studies.merging import merged
+from gridaccord.verification.seams import check_seams
+from gridaccord.verification.verdict import Check, Edges, StoreEdges, Verification
+from gridaccord.verification.verification import write_verification
 from gridaccord_base.diagnostics import Diagnostic
 
 _NOT_JOINED = ("chains", "checks", "failures", "performance", "messages", "latencies")

@@ -12,13 +12,13 @@ import pyarrow.parquet as pq
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.scheduling.pricing.result import Priced
-from gridaccord.runs.results.collect import RunRecord
-from gridaccord.runs.results.hub_history import EndedInterval
-from gridaccord.runs.results.interval_outcome import RULES, IntervalOutcome
-from gridaccord.runs.results.region_history import RegionHistory
-from gridaccord.runs.results.settlement_rows import credits
-from gridaccord.runs.results.tables import FIGURE_VALUES, FOLDER
-from gridaccord.runs.results.whole_grid import WholeGrid
+from gridaccord.results.collect import RunRecord
+from gridaccord.results.hub_history import EndedInterval
+from gridaccord.results.interval_outcome import RULES, IntervalOutcome
+from gridaccord.results.region_history import RegionHistory
+from gridaccord.results.settlement_rows import credits
+from gridaccord.results.tables import FIGURE_VALUES, FOLDER
+from gridaccord.results.whole_grid import WholeGrid
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.causes import ALONE
 from gridaccord.simulation.incidents.facts import ClearedInterval

@@ -10,8 +10,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from gridaccord.runs.results.settlement_rows import OF_TRANSFER, OWED, POSTED
-from gridaccord.runs.results.tables import each_row
+from gridaccord.results.settlement_rows import OF_TRANSFER, OWED, POSTED
+from gridaccord.results.tables import each_row
 from gridaccord_base.grouping import grouped
 
 _PARTS = (*OF_TRANSFER, *POSTED, "exchange", "shipments")

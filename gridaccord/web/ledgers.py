@@ -26,7 +26,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.billing.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file, check_one_piece, reading, stored_view
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 
 Json = dict[str, object]
 _SEARCH_EVERY_S = 5.0

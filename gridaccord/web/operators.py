@@ -19,9 +19,9 @@ from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.orders import waiting_orders
 from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
-from gridaccord.runs.results.tables import FOLDER as TABLES
-from gridaccord.runs.results.tables import StoredTables
-from gridaccord.runs.runner.run_folder import COMPLETE
+from gridaccord.results.tables import FOLDER as TABLES
+from gridaccord.results.tables import StoredTables
+from gridaccord.runs.run_folder import COMPLETE
 from gridaccord.web.ledgers import Folder, Json
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb

@@ -5,8 +5,8 @@ import yaml
 
 import gridaccord
 from benchmarks.large_runs import RUNS, scenario_of
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 
 
 @pytest.mark.heavy(keep=["units"])

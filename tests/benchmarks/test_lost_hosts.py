@@ -16,7 +16,7 @@ from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from benchmarks.many_regions import lattice
 from tests.actors.cluster.ray_nodes import descendants, end, title
-from tests.gridaccord.runs.runner.support import PATIENT, events, of_kind, scenario_file
+from tests.gridaccord.runs.support import PATIENT, events, of_kind, scenario_file
 from tests.gridaccord.studies.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
 from tests.support.run_records import verify

@@ -37,7 +37,7 @@ from benchmarks.process_clocks import (
 from benchmarks.watching import Usage
 from coordinator.market.central import solve_central
 from coordinator.market.offers import MICRO
-from gridaccord.runs.runner.events import Value
+from gridaccord.runs.events import Value
 
 CONFIG = Config(1_000, 3, 2)
 HOST, FLEET = 10, 20

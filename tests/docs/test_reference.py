@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from docs.generators import keys
-from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
 from gridaccord.strictness import all_codes
 from tests.docs.pages import DOCS, ROOT

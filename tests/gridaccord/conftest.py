@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.gridaccord.runs.results.run_folders import RunMaker, write_events
+from tests.gridaccord.results.run_folders import RunMaker, write_events
 
 
 @pytest.fixture(scope="session")

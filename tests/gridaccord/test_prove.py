@@ -19,7 +19,7 @@ from gridaccord.ledgers import verify
 from gridaccord.ledgers.run_ledgers import chain_files
 from tests.coordinator.extensions.contracts.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
-from tests.gridaccord.runs.results.run_folders import LOAD, METER
+from tests.gridaccord.results.run_folders import LOAD, METER
 from tests.gridaccord.support import Ran, gridaccord
 from tests.gridaccord.web.street import invoiced_street
 

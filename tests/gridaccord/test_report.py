@@ -16,9 +16,9 @@ import pytest
 from gridaccord.report.command import show
 from gridaccord.report.figures import figures
 from gridaccord.report.page import page
-from gridaccord.runs.results.checks.verdict import Check, Verification
-from gridaccord.runs.results.tables import FOLDER, read_tables
-from tests.gridaccord.runs.results.own_regions import home_with
+from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.verification.verdict import Check, Verification
+from tests.gridaccord.results.own_regions import home_with
 from tests.gridaccord.studies.clearing.coupled_tables import coupled_tables, many_areas
 from tests.gridaccord.support import folder_that_hides_modules, gridaccord
 from tests.gridaccord.web.browser import opened_browser

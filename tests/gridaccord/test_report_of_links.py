@@ -20,7 +20,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.report.steps import Steps
-from gridaccord.runs.results.overview import run_overview
+from gridaccord.results.overview import run_overview
 from tests.gridaccord.studies.study_folder.support import parts_of, stored, two_towns
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened

@@ -11,7 +11,7 @@ import pytest
 import gridaccord as ga
 from gridaccord.report.faults import fault_spans
 from gridaccord.report.totals import trade_texts
-from gridaccord.runs.results.overview import run_overview
+from gridaccord.results.overview import run_overview
 from tests.gridaccord.test_report import in_a_browser
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.simulated_runs import simulated_runs

@@ -10,7 +10,7 @@ import pytest
 
 from actors.cluster.sources import code_versions
 from gridaccord.locking import locked_folder
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.release import release

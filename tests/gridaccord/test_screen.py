@@ -17,7 +17,7 @@ from gridaccord_base.text import count_of, counted
 from gridaccord_base.verdicts import Reason, diagnostic_lines
 from tests.examples.support import EXAMPLES
 from tests.gridaccord.markets.support.markets import market_of
-from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.runs.support import scenario_file
 from tests.gridaccord.support import gridaccord, hour
 from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder

@@ -9,7 +9,7 @@ import pytest
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from gridaccord.cli.proofs.trace import offer_text
-from tests.gridaccord.runs.results.run_folders import LOAD, METER
+from tests.gridaccord.results.run_folders import LOAD, METER
 from tests.gridaccord.support import gridaccord
 
 TIME = "2020-01-27T07:00Z"

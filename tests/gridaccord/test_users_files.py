@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import gridaccord as ga
-from tests.gridaccord.runs.runner.support import PATIENT, scenario_file
+from tests.gridaccord.runs.support import PATIENT, scenario_file
 from tests.gridaccord.support import gridaccord
 
 

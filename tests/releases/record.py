@@ -27,7 +27,7 @@ from coordinator.ledger.storage.keys import load_key
 from gridaccord.api import run_parts
 from gridaccord.cli import app
 from gridaccord.cli.recovering import WAITING_CODE
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.studies.parts import jobs
 from gridaccord.studies.sizing.journal import Journal
 

@@ -29,9 +29,9 @@ from coordinator.ledger.storage.store import Store
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.ledger_blocks import replay
 from gridaccord.ledgers.run_ledgers import chain_file, read_ledger
-from gridaccord.runs.results.checks.contract_rules import settled_intervals
-from gridaccord.runs.results.checks.economy import check_contracts
-from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.verification.contract_rules import settled_intervals
+from gridaccord.verification.economy import check_contracts
+from gridaccord.verification.verdict import Check
 from tests.coordinator.node.feeders.test_joining import MARKET, TIE_METER, VILLAGE
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
 from tests.gridaccord.support import gridaccord

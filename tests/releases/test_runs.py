@@ -12,8 +12,8 @@ from coordinator.ledger.storage.store import Store
 from gridaccord import read_scenario
 from gridaccord.api.run_start import ready_to_resume
 from gridaccord.report import command
-from gridaccord.runs.results import production
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.results import production
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.release import release
 from tests.gridaccord.support import gridaccord

@@ -18,8 +18,8 @@ from coordinator.node.readings.file import BatchFile
 from coordinator.node.transactions.transaction_index import TransactionIndex
 from gridaccord import GridAccordError, read_scenario, read_tables
 from gridaccord.operation.gateway.store import Store
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario import scenario
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweep_folder import SweepFolder

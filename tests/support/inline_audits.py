@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from unittest.mock import patch
 
-from gridaccord.runs.results.checks.audits import Auditors
+from gridaccord.verification.audits import Auditors
 
 _create = Auditors.__init__
 

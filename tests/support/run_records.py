@@ -5,16 +5,16 @@ from __future__ import annotations
 from pathlib import Path
 
 from gridaccord.ledgers.run_ledgers import ChainFile
-from gridaccord.runs.results.checks.examination import examine_run
-from gridaccord.runs.results.checks.verdict import Verification
-from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
-from gridaccord.runs.results.collect.rows import _named_rows, _rows_of_chains, write_record
-from gridaccord.runs.results.feeder_outcome import FeederRecord, divisions_of
-from gridaccord.runs.results.hub_history import read_hub_history
-from gridaccord.runs.results.region_history import read_region_history
-from gridaccord.runs.results.run_grid import FeederGrid
-from gridaccord.runs.results.tables import DAY_AHEAD_TABLES, OPTIONAL_TABLES, TABLES, Row
+from gridaccord.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
+from gridaccord.results.collect.rows import _named_rows, _rows_of_chains, write_record
+from gridaccord.results.feeder_outcome import FeederRecord, divisions_of
+from gridaccord.results.hub_history import read_hub_history
+from gridaccord.results.region_history import read_region_history
+from gridaccord.results.run_grid import FeederGrid
+from gridaccord.results.tables import DAY_AHEAD_TABLES, OPTIONAL_TABLES, TABLES, Row
+from gridaccord.verification.examination import examine_run
+from gridaccord.verification.verdict import Verification
+from gridaccord.verification.verification import verify_record
 
 
 def read_run(run: Path) -> RunRecord:

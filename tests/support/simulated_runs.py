@@ -19,7 +19,7 @@ def simulated_runs() -> AbstractContextManager[object]:
 def _drive_simulated(prepared, backend, listener, auditors, run_in_loop) -> None:
     # These imports take seconds, and most tests make no run.
     from actors.backends.local_backend import LocalBackend
-    from gridaccord.runs.runner.simulated import simulating
+    from gridaccord.runs.simulated import simulating
 
     needs_simulation = isinstance(backend, LocalBackend) and not prepared.scenario.cluster.is_simulated
     with simulating(prepared, time.time()) if needs_simulation else nullcontext():

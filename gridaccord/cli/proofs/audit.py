@@ -190,9 +190,9 @@ def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | Non
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
     """Compare a region's bills with its meter readings, and return the first mismatch."""
-    from gridaccord.runs.results.checks.energy import check_energy, readable_from_s
-    from gridaccord.runs.results.checks.verdict import Check
-    from gridaccord.runs.results.region_history import read_region_history
+    from gridaccord.results.region_history import read_region_history
+    from gridaccord.verification.energy import check_energy, readable_from_s
+    from gridaccord.verification.verdict import Check
 
     chain, check = chain_file(ledger), Check("bills", 0.0, "Wh")
     region = read_region_history(chain)

@@ -22,9 +22,9 @@ from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values
 from gridaccord.report.compare.gains import has_surpluses, regions_with_other_loads
 from gridaccord.report.compare.inputs import Difference, differences
 from gridaccord.report.incidents import read_diagnostics
-from gridaccord.runs.results.overview import read_table, run_overview
-from gridaccord.runs.results.tables import FOLDER
-from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder, releases_of
+from gridaccord.results.overview import read_table, run_overview
+from gridaccord.results.tables import FOLDER
+from gridaccord.runs.run_folder import CASE_FILES, RunFolder, releases_of
 from gridaccord.scenario.codes import STORE_TIME
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.adequacy.folder import AdequacyFolder, adequacy_with_warnings

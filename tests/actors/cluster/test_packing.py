@@ -14,8 +14,8 @@ from actors.cluster.machines.packing import actor_count, node_groups, region_act
 from actors.cluster.machines.placement import choose_hosts
 from actors.cluster.settings import Cluster
 from coordinator.consensus.validators import max_faulty
-from gridaccord.runs.runner.committees import Committees
-from gridaccord.runs.runner.consortium import with_patience
+from gridaccord.runs.committees import Committees
+from gridaccord.runs.consortium import with_patience
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 

@@ -14,11 +14,11 @@ from actors.cluster.machines.processes import Division, reunite
 from actors.cluster.settings import Cluster
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
-from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.runs.support import scenario_file
 
 
 @pytest.fixture

@@ -16,14 +16,14 @@ from actors.backends import ray_backend
 from actors.backends.ray_backend import RayBackend
 from actors.cluster.connection import confined_to_machine, forking_beside_grpc
 from coordinator.node.setup.errors import ServiceError
-from gridaccord.runs.results.run_grid import open_run
-from gridaccord.runs.runner.driver import Driver
-from gridaccord.runs.runner.events import Events, Value
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.results.run_grid import open_run
+from gridaccord.runs.driver import Driver
+from gridaccord.runs.events import Events, Value
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import Cluster, read_scenario
 from tests.actors.cluster.ray_nodes import ENVIRONMENT, WITHIN_S, ray_nodes
-from tests.gridaccord.runs.runner.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
+from tests.gridaccord.runs.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
 from tests.gridaccord.support import folder_that_hides_modules
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

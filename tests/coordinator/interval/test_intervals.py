@@ -20,8 +20,8 @@ from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.fixed_point import divide_half_even
 from coordinator.market.offers import build_book, tabulate
-from gridaccord.runs.results.checks.transfer_rules import rounding_micro
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
+from gridaccord.verification.transfer_rules import rounding_micro
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from tests.coordinator.interval.tree.support import OPENS_S, curves

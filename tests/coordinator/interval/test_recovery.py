@@ -24,8 +24,8 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from gridaccord.cli.accounts.bills import _rows
-from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.results.region_history import RegionHistory
+from gridaccord.verification.money import MoneyChecks
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, UNIT, offer, region, state

@@ -20,7 +20,7 @@ from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.registry import add_device
-from gridaccord.runs.results.checks import bill_rules
+from gridaccord.verification import bill_rules
 from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, LOAD, PRICE, SECOND, books, offer, region, state

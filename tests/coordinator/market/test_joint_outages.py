@@ -15,8 +15,8 @@ from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors
 from gridaccord.cli.consortium.grid_file import ChangeFile
-from gridaccord.runs.results.checks.transfer_rules import transfers_micro
 from gridaccord.studies.clearing.saved import check_saved_point
+from gridaccord.verification.transfer_rules import transfers_micro
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.interval.test_full_lines import flat_net, offer
 from tests.coordinator.market.test_kinds_of_limits import with_sums

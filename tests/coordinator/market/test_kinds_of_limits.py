@@ -15,7 +15,7 @@ from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.limits import LimitResult, Limits, Terms
 from coordinator.market.offers import MICRO
 from coordinator.market.tree.session import TreeSession
-from gridaccord.runs.results.checks.transfer_rules import transfers_micro
+from gridaccord.verification.transfer_rules import transfers_micro
 from tests.coordinator.interval.test_full_lines import flat_net, offer
 from tests.coordinator.interval.tree.support import TreeNet
 from tests.coordinator.interval.tree.test_agreement import TREE, check_paid, ring

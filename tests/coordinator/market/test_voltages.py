@@ -21,7 +21,7 @@ from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer, Step, StepKind
-from gridaccord.runs.results.checks.transfer_rules import transfers_micro
+from gridaccord.verification.transfer_rules import transfers_micro
 from tests.coordinator.market.test_never_refused import alone, flat
 from tests.support.coupling import couple, open_session
 from tests.support.families import check_batch

@@ -11,7 +11,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
 from gridaccord.ledgers.run_ledgers import read_ledger
-from gridaccord.runs.results.run_grid import open_run
+from gridaccord.results.run_grid import open_run
 from tests.coordinator.node.setup.three_regions import (
     ALL_OWNERS,
     ALL_SEATS,

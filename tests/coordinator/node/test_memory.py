@@ -17,8 +17,8 @@ from coordinator.consensus.validators import known_set
 from coordinator.node.node import Node
 from coordinator.node.setup.pauses import forget_recent
 from gridaccord.api.running import RunListener, run
-from gridaccord.runs.runner import consortium
-from gridaccord.runs.runner.driver import Driver
+from gridaccord.runs import consortium
+from gridaccord.runs.driver import Driver
 
 INTERVALS = 84
 WINDOW = 8

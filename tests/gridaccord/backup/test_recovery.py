@@ -28,7 +28,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.backup import report_files
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.cli import recovering
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.backup.test_folders import node, refused

@@ -6,7 +6,7 @@ import pytest
 
 from gridaccord.report.command import create_report
 from gridaccord.report.incidents import read_diagnostics
-from gridaccord.runs.results.overview import production_totals
+from gridaccord.results.overview import production_totals
 from gridaccord_base.diagnostics import warning_texts
 
 

@@ -16,12 +16,12 @@ from coordinator.ledger.machine.state import Machine
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.market_audit import member_proof
 from gridaccord.report.command import create_report
+from gridaccord.runs import consortium, prepare
 from gridaccord.runs import workers as module
-from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.runner import consortium, prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.workers import Task, Workers
-from tests.gridaccord.runs.runner.support import PATIENT, scenario_file
+from gridaccord.verification.verification import verify_record
+from tests.gridaccord.runs.support import PATIENT, scenario_file
 from tests.support.run_records import read_run
 
 
@@ -69,7 +69,7 @@ def folder(finished, tmp_path):
 
 @pytest.mark.heavy(keep=["tree"])
 def test_workers_give_the_same_results_and_execute_each_block_once(finished, folder, monkeypatch):
-    monkeypatch.setattr("gridaccord.runs.results.checks.ledgers.CHAINS_OF_A_TASK", 2)
+    monkeypatch.setattr("gridaccord.verification.ledgers.CHAINS_OF_A_TASK", 2)
     workers = Worker("here"), Worker("there"), Worker("without nodes")
     member = folder / "consortium" / finished.member.name
     with patch.object(Machine, "apply", autospec=True, side_effect=Machine.apply) as apply:

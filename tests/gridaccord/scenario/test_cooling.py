@@ -9,7 +9,7 @@ import gridaccord as ga
 from coordinator.interval.statements.topics import Interval
 from gridaccord.scenario.stores import HeatPump
 from gridaccord_base.errors import GridAccordError
-from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.runs.support import scenario_file
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised
 

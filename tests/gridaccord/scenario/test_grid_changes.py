@@ -13,7 +13,7 @@ from coordinator.interval.validator.own_grid import without_secret
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
-from gridaccord.runs.runner.grid_changes import grid_changes
+from gridaccord.runs.grid_changes import grid_changes
 from gridaccord.scenario.cases import MarketInterval
 from tests.gridaccord.support import JANUARY
 from topology.case_files import read_case

@@ -6,7 +6,7 @@ import pytest
 
 from actors.fleet.production import unlimited_price
 from coordinator.extensions.contracts.terms import Terms
-from gridaccord.runs.runner.agreements import contracts_of
+from gridaccord.runs.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario

@@ -11,8 +11,8 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from tests.gridaccord.markets.support.markets import market_of
 from topology.csv_folder import write_csv_folder
 

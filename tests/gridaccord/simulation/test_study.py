@@ -11,7 +11,7 @@ import pytest
 import gridaccord as ga
 from actors.cluster import connection
 from gridaccord.api import running, studies
-from gridaccord.runs.runner.consortium import with_patience
+from gridaccord.runs.consortium import with_patience
 from gridaccord.studies.sweep.columns import table_of
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import TIMES, Markup, frames

@@ -7,9 +7,9 @@ import pytest
 
 import gridaccord as ga
 from coordinator.extensions.day_ahead.books import PlanRules
-from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.verification.plans.plans import DayAheadChecks
 from tests.gridaccord.markets.support.markets import hourly, market_of
-from tests.gridaccord.runs.runner.support import events, of_kind
+from tests.gridaccord.runs.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
 from tests.support.diagnostics import raised
 from tests.support.run_records import read_run

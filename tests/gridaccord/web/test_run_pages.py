@@ -14,12 +14,12 @@ import yaml
 from coordinator.interval.statements.schedules import Schedule, Scheduled
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, Step, Topic
-from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.web.funds import Funds
 from gridaccord.web.ledgers import Folder
 from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.docs.pages import ROOT
-from tests.gridaccord.runs.runner.support import run, scenario_file
+from tests.gridaccord.runs.support import run, scenario_file
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.support import TOKEN, Served, Village, serving

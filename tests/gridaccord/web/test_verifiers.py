@@ -29,7 +29,7 @@ from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sea
 from tests.coordinator.ledger.support import Chain
 from tests.coordinator.ledger.test_order_keys import keyed
 from tests.gridaccord.markets.support.feeders import controlled_lane
-from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
+from tests.gridaccord.results.test_voltage_run import OPENS_S, maker
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_prove import changed, paid, proofs  # noqa: F401
 from tests.gridaccord.web.browser import Browser

@@ -24,10 +24,10 @@ from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import Step as OfferStep
 from gridaccord.ledgers.ledger_blocks import LedgerBlock
-from gridaccord.runs.results.checks.contract_rules import settled_intervals
-from gridaccord.runs.results.checks.economy import check_certificates, check_contracts, check_deliveries
-from gridaccord.runs.results.checks.verdict import Check
-from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.results.region_history import RegionHistory
+from gridaccord.verification.contract_rules import settled_intervals
+from gridaccord.verification.economy import check_certificates, check_contracts, check_deliveries
+from gridaccord.verification.verdict import Check
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import region

@@ -22,9 +22,9 @@ from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offe
 from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Amount, Step, Topic
 from coordinator.ledger.machine.accounts import balance
-from gridaccord.runs.results.checks.economy import check_shipped_money
-from gridaccord.runs.results.checks.verdict import Check
-from gridaccord.runs.results.hub_history import Shipments
+from gridaccord.results.hub_history import Shipments
+from gridaccord.verification.economy import check_shipped_money
+from gridaccord.verification.verdict import Check
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.contracts.economy_support import MODULES, Region, history_of, hour, objections
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain

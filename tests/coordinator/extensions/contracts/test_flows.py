@@ -14,8 +14,8 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from gridaccord.billing.readings.own_meters import OwnMeters
 from gridaccord.ledgers.run_ledgers import chain_file
-from gridaccord.runs.results.checks.contract_rules import due_micro, settled_intervals
-from gridaccord.runs.results.region_history import read_region_history
+from gridaccord.results.region_history import read_region_history
+from gridaccord.verification.contract_rules import due_micro, settled_intervals
 from tests.coordinator.extensions.contracts.economy_support import Region, hour
 from tests.gridaccord.billing.readings import utility
 from tests.gridaccord.billing.readings.utility import START_S, Utility

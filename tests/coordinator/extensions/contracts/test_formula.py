@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.extensions.contracts.formula import LENGTH_MAX, FormulaError, check_formula, evaluate
-from gridaccord.runs.results.checks import contract_rules
+from gridaccord.verification import contract_rules
 
 VALUES = {"hour": 8, "energy_wh": -1500, "price": 30_000_000}
 

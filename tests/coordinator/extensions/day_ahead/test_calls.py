@@ -22,7 +22,7 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step as OfferStep
-from gridaccord.runs.results.checks.day_ahead.unit_rules import own_loss_micro, standby_offers
+from gridaccord.verification.plans.unit_rules import own_loss_micro, standby_offers
 from tests.coordinator.extensions.day_ahead.test_positions import DAY, south, submitted
 from tests.coordinator.interval.test_interval_region import offer, state
 from tests.coordinator.scheduling.markets import M, priced_day, series, two_areas, written

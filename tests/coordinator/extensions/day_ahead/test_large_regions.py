@@ -24,10 +24,10 @@ from coordinator.node.setup import interval_genesis
 from coordinator.node.transactions.mempool import Mempool
 from coordinator.scheduling.model import Assets, Plan, UnitPlan
 from gridaccord import read_scenario, run
-from gridaccord.runs.runner import day_ahead
-from gridaccord.runs.runner.consortium import with_patience
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs import day_ahead
+from gridaccord.runs.consortium import with_patience
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import Fault
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.extensions.day_ahead.support import scenario_file

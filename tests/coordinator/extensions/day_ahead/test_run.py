@@ -11,12 +11,12 @@ import pytest
 from coordinator.extensions.day_ahead.history import DayAheadHistory, PlannedDay
 from coordinator.scheduling.model import Unit
 from gridaccord.report.day_ahead import day_ahead_figures
-from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
-from gridaccord.runs.results.collect import RunRecord
-from gridaccord.runs.results.region_history import RegionHistory
-from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.results.collect import RunRecord
+from gridaccord.results.region_history import RegionHistory
+from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.verification.plans.plans import DayAheadChecks
 from tests.coordinator.extensions.day_ahead.support import DEMAND_MW, scenario_file
-from tests.gridaccord.runs.runner.support import interrupt, of_kind, run
+from tests.gridaccord.runs.support import interrupt, of_kind, run
 from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow

@@ -26,8 +26,8 @@ from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.accounts.bank import _check_owed, _on_chain
 from gridaccord.cli.accounts.statement import Statement, read_statement
 from gridaccord.ledgers.errors import RunError
-from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.hub_history import HubHistory
+from gridaccord.results.hub_history import HubHistory
+from gridaccord.verification.money import MoneyChecks
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.treasury.support import EUR, confirm, signal, stored, with_treasury

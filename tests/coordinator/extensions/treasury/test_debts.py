@@ -20,8 +20,8 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
 from gridaccord.cli.accounts.bills import _rows
 from gridaccord.ledgers.ledger_blocks import LedgerBlock
-from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.results.region_history import RegionHistory
+from gridaccord.verification.money import MoneyChecks
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.treasury.support import EUR, signal, with_treasury
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain, Request

@@ -21,7 +21,7 @@ from coordinator.interval.chain.region.charges import Reason, charged_intervals,
 from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.ledger.machine.accounts import balance
 from coordinator.market.offers import MICRO
-from gridaccord.runs.results.run_grid import open_run
+from gridaccord.results.run_grid import open_run
 from tests.coordinator.interval.sheets.bench import CENT, region_of
 from tests.coordinator.interval.sheets.separate import Agreement, Bill, Hour, in_proportion
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows

@@ -15,7 +15,7 @@ from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Step
 from coordinator.market.offers import MICRO
-from gridaccord.runs.results.checks.verification import verify_record
+from gridaccord.verification.verification import verify_record
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
 from tests.support.run_records import table_rows
 

@@ -12,7 +12,7 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.market.offers import MICRO
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal
-from tests.gridaccord.runs.results.run_folders import TIE_METERS
+from tests.gridaccord.results.run_folders import TIE_METERS
 
 
 @pytest.mark.heavy

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.market.offers import MICRO
 from gridaccord.report.incidents import _notices
-from gridaccord.runs.results.scheduled_tables import ScheduledTables
+from gridaccord.results.scheduled_tables import ScheduledTables
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 from tests.coordinator.node.services.test_alerts import alerts
 

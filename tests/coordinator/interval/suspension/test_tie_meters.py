@@ -6,7 +6,7 @@ from coordinator.interval.chain.hub_totals import unbilled_in
 from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.topics import Step, Topic
 from tests.coordinator.interval.suspension.valley import Valley, hour
-from tests.gridaccord.runs.results.run_folders import TIE_METERS
+from tests.gridaccord.results.run_folders import TIE_METERS
 
 pytestmark = pytest.mark.slow
 

@@ -19,12 +19,12 @@ from coordinator.ledger.machine.state import Change
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.market.offers import Step as OfferStep
-from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect import RunRecord
+from gridaccord.results.collect import RunRecord
+from gridaccord.verification.verification import verify_record
 from tests.coordinator.interval.interval_chain import QUORUM, IntervalChain
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.ledger.support import TIME_MS, codes
-from tests.gridaccord.runs.results.run_folders import RunMaker
+from tests.gridaccord.results.run_folders import RunMaker
 from tests.support.run_records import read_run
 from topology.case_files import read_case
 from topology.dc import build_dc_network

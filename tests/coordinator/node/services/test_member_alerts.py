@@ -15,7 +15,7 @@ from tests.coordinator.interval.test_interval_region import FIRST, LOAD, UNIT, s
 from tests.coordinator.interval.test_sealing import opened, seal, sealing_region, submit
 from tests.coordinator.ledger.support import change
 from tests.coordinator.ledger.test_misconduct import FIVE, bring, evidence, five
-from tests.gridaccord.runs.results.run_folders import RunMaker
+from tests.gridaccord.results.run_folders import RunMaker
 
 
 def test_a_peer_is_missed_only_after_half_a_minute_without_a_break():

@@ -10,7 +10,7 @@ from coordinator.node.services import alerts as node_alerts
 from coordinator.node.services.tie_alerts import TieDisagreements
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 from tests.coordinator.node.services.test_alerts import alerts
-from tests.gridaccord.runs.results.run_folders import TIE_METERS
+from tests.gridaccord.results.run_folders import TIE_METERS
 
 pytestmark = pytest.mark.slow
 

@@ -18,7 +18,7 @@ from coordinator.node.setup.founding.outlines import read_outlines
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_genesis import equivalent_of
-from gridaccord.runs.results.whole_grid import join, numbered_together
+from gridaccord.results.whole_grid import join, numbered_together
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.setup.three_regions import (
     MEMBERS,

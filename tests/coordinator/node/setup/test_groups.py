@@ -16,7 +16,7 @@ from coordinator.node.setup.interval_files import PublicFiles
 from coordinator.node.setup.modules import MODULES
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.small_market import write_grid
-from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.runs.support import scenario_file
 from tests.gridaccord.support import gridaccord
 
 CHAINS = {

@@ -7,8 +7,8 @@ import pyarrow as pa
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from tests.gridaccord.inputs.series_files.exports import NINJA, PVGIS, entsoe, plain
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised

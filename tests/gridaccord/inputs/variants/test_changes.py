@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.overview import production_totals
+from gridaccord.results.overview import production_totals
 from tests.gridaccord.simulation.support import TIMES, frames
 from tests.support.diagnostics import raised
 from tests.support.run_records import verify

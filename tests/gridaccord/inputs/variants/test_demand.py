@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.overview import production_totals
+from gridaccord.results.overview import production_totals
 from tests.gridaccord.support import gridaccord, hour
 from tests.support.diagnostics import codes_of
 from tests.support.feeders import feeder_case, sunny_lane

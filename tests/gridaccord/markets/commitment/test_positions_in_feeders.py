@@ -10,7 +10,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.scheduling.model import CommitmentError, Output
 from coordinator.scheduling.pricing.certificate import check_region
 from coordinator.scheduling.pricing.result import Bid
-from gridaccord.runs.runner.day_ahead import plans_on_chains
+from gridaccord.runs.day_ahead import plans_on_chains
 from gridaccord.scenario.market import market_of as scenario_market
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.grouping import grouped

@@ -7,8 +7,8 @@ import pytest
 
 import gridaccord as ga
 from coordinator.interval.statements.schedules import STEPS_MAX
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.studies.sweep.sweeping import run_combination
 from gridaccord_base.combinations import REFUSALS, Option
 from tests.gridaccord.support import ROOT, gridaccord, hour

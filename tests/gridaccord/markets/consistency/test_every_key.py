@@ -11,9 +11,9 @@ import gridaccord as ga
 from coordinator.settings.security import PENALTY_KEYS, SECURITY_KEYS
 from gridaccord.api.studies import StudyWarning
 from gridaccord.cli import clear as command
-from gridaccord.runs.runner import consortium
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs import consortium
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Devices, Market, Scenario
 from gridaccord.simulation import simulation
 from gridaccord.studies.clearing import study

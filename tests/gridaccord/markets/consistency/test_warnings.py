@@ -256,7 +256,7 @@ def test_schedules_beyond_the_limits_of_a_store_are_not_verified(tmp_path, monke
     assert (run.verified, run.warnings) == (True, ())
     assert run.tables["stores"]["energy_value_eur_per_mwh"][1].as_py() == pytest.approx(50, abs=0.1)
     # The changed file stands for other limits, so its digest must not give it away.
-    monkeypatch.setattr("gridaccord.runs.runner.run_facts._digests", lambda folder: {})
+    monkeypatch.setattr("gridaccord.runs.run_facts._digests", lambda folder: {})
     file = run.folder / "stores.json"
     (store,) = json.loads(file.read_text())
     usual = store["limits"][0]

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from actors.fleet.production import production_cost
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_market
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.run_market import stored_market
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day

@@ -3,9 +3,9 @@
 import pytest
 import yaml
 
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord.scenario.scenario import read_scenario
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised

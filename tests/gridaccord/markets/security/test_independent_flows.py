@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.checks import security
+from gridaccord.verification import security
 from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 from tests.gridaccord.support import gridaccord

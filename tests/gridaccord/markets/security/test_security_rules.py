@@ -6,9 +6,9 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.cli.consortium.grid_file import _rated_w
-from gridaccord.runs.results.tables import FOLDER, read_tables
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from tests.gridaccord.markets.support.random_markets import random_market
 from tests.gridaccord.markets.support.secured_cases import HVDC, LINES, TOWER, written
 from tests.gridaccord.support import gridaccord

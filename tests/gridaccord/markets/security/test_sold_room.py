@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.day_ahead import plans_on_chains
+from gridaccord.runs.day_ahead import plans_on_chains
 from tests.gridaccord.markets.support.secured_cases import LINES, written
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
@@ -64,7 +64,7 @@ def test_a_responder_earns_the_room_that_it_takes_over_from_an_excluded_region(t
 
 def use_plans(monkeypatch, make):
     for module in ("prepare", "daily_plans"):
-        monkeypatch.setattr(f"gridaccord.runs.runner.{module}.plans_on_chains", make)
+        monkeypatch.setattr(f"gridaccord.runs.{module}.plans_on_chains", make)
 
 
 def run_with_own_plans(folder, monkeypatch, whole, regions):

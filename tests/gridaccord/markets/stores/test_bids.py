@@ -4,9 +4,9 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_market
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.run_market import stored_market
 from tests.gridaccord.markets.support.textbook_cases import BATTERY, BEHIND_LINE, folder_of, market, rows
 from tests.gridaccord.support import gridaccord
 

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.simulation.setting import Setting
 from tests.gridaccord.markets.commitment.days.properties import SAME_PRICE, SLACK_MW
 from tests.gridaccord.simulation.stages import series

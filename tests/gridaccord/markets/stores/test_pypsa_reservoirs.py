@@ -4,9 +4,9 @@ import pytest
 
 import gridaccord as ga
 from benchmarks.seasonal import seasonal_network
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_case
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
+from gridaccord.runs.run_market import stored_case
 from gridaccord.scenario.look_ahead import outlook
 from gridaccord.simulation import cycles
 from gridaccord.studies.study_folder.folder import StudyFolder

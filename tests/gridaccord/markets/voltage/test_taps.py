@@ -14,9 +14,9 @@ import gridaccord as ga
 from coordinator.interval.statements.grids import GridChange
 from gridaccord.api.studies import StudyWarning
 from gridaccord.cli.consortium.grid_file import TapEntry
-from gridaccord.runs.runner.driver import Driver
+from gridaccord.runs.driver import Driver
 from tests.gridaccord.markets.support.taps import MEMORY
-from tests.gridaccord.runs.runner.support import METERS
+from tests.gridaccord.runs.support import METERS
 from tests.gridaccord.support import gridaccord, rows
 from tests.support.diagnostics import raised
 

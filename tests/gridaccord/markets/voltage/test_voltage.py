@@ -7,8 +7,8 @@ import pytest
 
 import gridaccord as ga
 from coordinator.market.errors import RoundLimitError
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.prepare import prepare
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.markets.support.feeders import controlled_lane, saved
 from tests.gridaccord.support import gridaccord, rows

@@ -16,7 +16,7 @@ from coordinator.market.offers import Step
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import carry_out
-from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
+from gridaccord.verification.plans.market import PositionChecks
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.gridaccord.operation.planning.support import FILES, M, at, hours, pilot, series
 from tests.support.run_records import read_run, table_rows, verify

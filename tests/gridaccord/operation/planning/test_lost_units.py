@@ -7,7 +7,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from coordinator.scheduling.pricing.availability import Derate
-from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
+from gridaccord.verification.plans.market import PositionChecks
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.operation.planning.support import FILES, M, at, hours, pilot, series, sold_mw
 from tests.support.run_records import read_run, verify

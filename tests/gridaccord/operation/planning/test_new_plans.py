@@ -21,7 +21,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.scheduling.pricing.availability import Derate
-from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.verification.plans.plans import DayAheadChecks
 from tests.gridaccord.operation.planning.support import HOUR_S, REGIONS, M, at, hours, pilot, series
 from tests.support.run_records import read_run
 

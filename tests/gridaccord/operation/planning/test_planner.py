@@ -12,8 +12,8 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.scheduling.model import State
 from gridaccord.cli.plan import _values
 from gridaccord.operation.planning.states import Reports
-from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
-from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.verification.plans.market import PositionChecks
+from gridaccord.verification.plans.plans import DayAheadChecks
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.operation.planning.support import (
     FILES,

@@ -12,7 +12,7 @@ from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
 from coordinator.scheduling.model import Assets, Output, State, Unit
 from coordinator.scheduling.pricing.result import Bid
-from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
+from gridaccord.verification.plans.market import PositionChecks
 from tests.gridaccord.operation.planning.support import HOUR_S, M, at, hours, pilot, prices, series, sold_mw, write
 from tests.support.diagnostics import raised
 from tests.support.run_records import read_run

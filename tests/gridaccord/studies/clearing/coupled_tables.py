@@ -8,7 +8,7 @@ from itertools import combinations
 
 import pyarrow as pa
 
-from gridaccord.runs.results.tables import PROOFS, TABLES
+from gridaccord.results.tables import PROOFS, TABLES
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.studies.clearing.coupled import TIE, IntervalResult
 from gridaccord.studies.clearing.study import Settings, Study

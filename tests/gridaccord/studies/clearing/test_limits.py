@@ -9,7 +9,7 @@ from pypower.case30 import case30
 from pypower.idx_brch import BR_STATUS
 
 import gridaccord as ga
-from gridaccord.runs.results.checks.market import MarketChecks
+from gridaccord.verification.market import MarketChecks
 from tests.gridaccord.support import gridaccord
 from tests.support.matpower_cases import matpower_file
 from tests.support.run_records import read_run

@@ -9,16 +9,16 @@ import pytest
 import yaml
 
 import gridaccord as ga
-from gridaccord.runs.results.overview import production_totals
-from gridaccord.runs.results.tables import MEASURED
-from gridaccord.runs.runner.consortium import with_patience
-from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.results.overview import production_totals
+from gridaccord.results.tables import MEASURED
+from gridaccord.runs.consortium import with_patience
+from gridaccord.runs.run_folder import RunFolder
 from gridaccord.studies.sweep import chains
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweeping import SweepWarning
 from gridaccord.studies.tasks.pool import TaskPool
-from tests.gridaccord.runs.runner.shire import shire_file
-from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.runs.shire import shire_file
+from tests.gridaccord.runs.support import scenario_file
 from tests.gridaccord.support import gridaccord, two_buses
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 from tests.support.diagnostics import raised
