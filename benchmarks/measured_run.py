@@ -27,7 +27,7 @@ from benchmarks.cases import Row
 from benchmarks.process_clocks import Clocks, Role, clocks, cpu_difference, peak_mb, processes
 from benchmarks.run_parts import RayParts, encoded_bytes, measure_parts, measure_ray
 from coordinator.settings.chains import Pace
-from gridaccord.ledgers.run_ledgers import chain_files
+from gridaccord.audit.run_ledgers import chain_files
 from gridaccord.runs.driver import Driver, Run
 from gridaccord.runs.events import Events, Value
 from gridaccord.runs.prepare import prepare

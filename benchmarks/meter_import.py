@@ -33,10 +33,10 @@ from coordinator.market.offers import MICRO, Step
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
-from gridaccord.billing.readings.own_meters import OwnMeters, time_text
-from gridaccord.ledgers.meter_keys import state_folder
-from gridaccord.ledgers.node_ledger import RegionLedger
-from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord.audit.meter_keys import state_folder
+from gridaccord.audit.node_ledger import RegionLedger
+from gridaccord.audit.run_ledgers import open_view
+from gridaccord.retail.meter_imports.own_meters import OwnMeters, time_text
 from topology.arrays import IntArray
 
 _QUARTER_S, _QUARTERS, _DAY_S = 900, 96, 86_400

@@ -28,7 +28,7 @@ from coordinator.interval.chain.region.books import SCHEDULE_KEY
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers.run_ledgers import is_region
+from gridaccord.audit.run_ledgers import is_region
 
 _QUARTER_S = 900
 _QUARTERS_PER_DAY = 96

@@ -44,8 +44,8 @@ def main() -> None:
         if sys.argv[1] == "gateway":
             skipping = SimpleNamespace(monotonic=clock.now_s, sleep=sleep)
             for module in (
-                "gridaccord.operation.gateway.adapters.mqtt",
-                "gridaccord.operation.gateway.adapters.mqtt_broker",
+                "gridaccord.member.gateway.adapters.mqtt",
+                "gridaccord.member.gateway.adapters.mqtt_broker",
             ):
                 stack.enter_context(patch(f"{module}.time", skipping))
         cli.main()

@@ -34,10 +34,10 @@ from coordinator.extensions.retail.module import INVOICES, SUPPLY, Confirmed, ne
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import BlockContext, Context
 from coordinator.market.offers import MICRO
-from gridaccord.billing.invoices.ledger import Ledger, preview_ledger
-from gridaccord.billing.invoices.outdated import due_documents
-from gridaccord.billing.invoices.prices import price_changes
-from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.retail.invoices.ledger import Ledger, preview_ledger
+from gridaccord.retail.invoices.outdated import due_documents
+from gridaccord.retail.invoices.prices import price_changes
+from gridaccord.retail.invoices.tariffs import TariffFile
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.settings import validated
 from topology.arrays import FloatArray

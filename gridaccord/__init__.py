@@ -11,11 +11,11 @@ inputs/      reads meter files and time series, and makes variants of a case
 scenario/    turns a scenario file into a market
 figures/     one set of tables, and one definition of each figure
 simulation/  the market in memory, with pricing rules and for learning agents
-ledgers/     reads the ledgers of runs and nodes, and verifies proof files
+audit/       reads the ledgers of runs and nodes, and verifies proof files
 studies/     product: markets in memory, from one hour to sweeps of years
 runs/        product: a scenario on real chains
-operation/   product: plans, meters and devices beside a member's node
-billing/     product: from meter files to invoices, e-mails and bank orders
+member/      product: plans, meters and devices beside a member's node
+retail/      product: from meter files to invoices, e-mails and bank orders
 fault_injection/  simulated chains with random faults, reproducible from a seed
 results/     the tables of a run or a node, from its ledgers
 verification/  checks that these results are feasible, optimal, paid for and proven

@@ -53,8 +53,8 @@ BEYOND_CI = {
         coordinator/node/readings/test_kills coordinator/node/test_real_processes coordinator/extensions/treasury/test_live
         coordinator/extensions/treasury/test_approvers_live
         docs/test_walks examples/test_consortium examples/test_daily_plans examples/test_founding examples/test_gateway
-        gridaccord/billing/invoices/test_live gridaccord/billing/readings/test_live_node
-        gridaccord/operation/gateway/test_live_bidding gridaccord/runs/test_interruptions
+        gridaccord/retail/invoices/test_live gridaccord/retail/meter_imports/test_live_node
+        gridaccord/member/gateway/test_live_bidding gridaccord/runs/test_interruptions
         gridaccord/runs/test_ready gridaccord/web/test_consent gridaccord/web/test_pages test_other_machines
         gridaccord/backup/test_safe_keys examples/test_county
     """,

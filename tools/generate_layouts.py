@@ -30,7 +30,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.proofs.proof_file import Range
 
-SCRIPT = Path(__file__).resolve().parent.parent / "gridaccord/ledgers/proof.js"
+SCRIPT = Path(__file__).resolve().parent.parent / "gridaccord/audit/proof.js"
 _GENERATED = re.compile(r"(?<=tools/generate_layouts\.py\.\n).*?(?=  // End of the generated part)", re.DOTALL)
 
 _RECORDS: dict[type[codec.Record], str] = {

@@ -20,7 +20,7 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
+from gridaccord.audit.run_ledgers import LEDGER, chain_file, read_ledger
 from gridaccord.results.region_history import RegionHistory, read_region_history
 
 

@@ -30,11 +30,11 @@ from coordinator.node.setup.log import Log
 from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import Grid
 from examples.unattended.sunspec import DEVICES, Device
-from gridaccord.ledgers.meter_keys import state_folder
-from gridaccord.operation.gateway.adapters.adapter import DeviceError
-from gridaccord.operation.gateway.adapters.modbus import Endpoint
-from gridaccord.operation.gateway.gateway import Gateway
-from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.audit.meter_keys import state_folder
+from gridaccord.member.gateway.adapters.adapter import DeviceError
+from gridaccord.member.gateway.adapters.modbus import Endpoint
+from gridaccord.member.gateway.gateway import Gateway
+from gridaccord.member.gateway.settings import GatewaySettings
 from gridaccord_base.settings import read_settings
 
 _LOOK_S = 0.1

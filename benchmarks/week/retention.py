@@ -14,7 +14,7 @@ from coordinator.interval.chain.region.books import PREFIX, SCHEDULE_KEY
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.node.cross_chain.retention import limit_ms
 from examples.unattended.files import REGIONS
-from gridaccord.ledgers.run_ledgers import LEDGER, reading
+from gridaccord.audit.run_ledgers import LEDGER, reading
 
 _PIECE_BYTES = 48
 _SETTLING_S = 12

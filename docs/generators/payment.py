@@ -32,8 +32,8 @@ from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.fixed_point import FINE_BITS, PRICE_BITS
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.ledger_blocks import read_blocks
-from gridaccord.ledgers.run_ledgers import ChainFile, complete_chains
+from gridaccord.audit.ledger_blocks import read_blocks
+from gridaccord.audit.run_ledgers import ChainFile, complete_chains
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.units import W_PER_MW
 

@@ -7,7 +7,7 @@ from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.scenario import scenario
 from topology import case_files
 from topology.grid import Case

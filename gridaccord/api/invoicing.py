@@ -17,12 +17,12 @@ from coordinator.extensions.contracts.terms import PPM
 from coordinator.extensions.retail.module import SKIPPED_MAX
 from coordinator.extensions.retail.records import DAY_ITEMS, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.market.offers import MICRO
-from gridaccord.billing import codes
-from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
-from gridaccord.billing.documents.outbox import Outbox
-from gridaccord.billing.documents.writing import DRAFT_DIAGNOSTICS, check_pages, write_documents, write_drafts
-from gridaccord.billing.invoices.findings import Findings, Review
-from gridaccord.billing.invoices.ledger import (
+from gridaccord.retail import codes
+from gridaccord.retail.documents.ordered import paid_although_cancelled, record_orders
+from gridaccord.retail.documents.outbox import Outbox
+from gridaccord.retail.documents.writing import DRAFT_DIAGNOSTICS, check_pages, write_documents, write_drafts
+from gridaccord.retail.invoices.findings import Findings, Review
+from gridaccord.retail.invoices.ledger import (
     InvoiceError,
     Ledger,
     last_printed,
@@ -31,13 +31,13 @@ from gridaccord.billing.invoices.ledger import (
     preview_ledger,
     use_node,
 )
-from gridaccord.billing.invoices.month import MonthInvoices, Wishes, invoice_month
-from gridaccord.billing.invoices.payments import unconfirmed
-from gridaccord.billing.invoices.scope import Scope
-from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
-from gridaccord.billing.readings.boundaries import affects_boundary
-from gridaccord.billing.readings.folders import import_meters
-from gridaccord.billing.readings.own_meters import Progress
+from gridaccord.retail.invoices.month import MonthInvoices, Wishes, invoice_month
+from gridaccord.retail.invoices.payments import unconfirmed
+from gridaccord.retail.invoices.scope import Scope
+from gridaccord.retail.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord.retail.meter_imports.boundaries import affects_boundary
+from gridaccord.retail.meter_imports.folders import import_meters
+from gridaccord.retail.meter_imports.own_meters import Progress
 from gridaccord.strictness import strictness_of
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.verdicts import StrictError, Strictness

@@ -23,7 +23,7 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ServiceError
 from coordinator.scheduling.disclosure import RegionDay
 from coordinator.scheduling.stage import Say, quiet
-from gridaccord.ledgers.run_ledgers import LEDGER, PARTS
+from gridaccord.audit.run_ledgers import LEDGER, PARTS
 from gridaccord.report.command import create_report, report_of_parts
 from gridaccord.results.tables import FOLDER
 from gridaccord.runs.driver import Run

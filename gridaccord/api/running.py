@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, cast
 from coordinator.ledger.storage.files import require_posix
 from coordinator.runtime import runtime
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.results.tables import FOLDER
 from gridaccord.scenario.scenario import FaultKind, Scenario, check_kills, first_organizations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from actors.backends.backend import Backend
     from actors.cluster.machines.workers import Worker
-    from gridaccord.ledgers.joint_optimum import JointOptimum
+    from gridaccord.audit.joint_optimum import JointOptimum
     from gridaccord.runs.driver import Run
     from gridaccord.runs.events import Value
     from gridaccord.runs.run_folder import RunFolder
@@ -241,7 +241,7 @@ def _result(
 
 
 def _with_member_proof(result: RunResult, member: Path) -> RunResult:
-    from gridaccord.ledgers.market_audit import member_proof
+    from gridaccord.audit.market_audit import member_proof
 
     # Only a copy that differs from the verified one needs a replay of its own.
     proof = result.verification.member_proof or member_proof(member)
@@ -319,7 +319,7 @@ def drive(
     run_in_loop: Callable[[Coroutine[None, None, None]], None],
 ) -> None:
     """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
-    from gridaccord.ledgers.run_ledgers import copies_of_chains
+    from gridaccord.audit.run_ledgers import copies_of_chains
     from gridaccord.runs.driver import Driver
     from gridaccord.runs.events import Events
 

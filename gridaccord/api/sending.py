@@ -11,12 +11,12 @@ from typing import Any
 from coordinator.ledger.machine.versions import is_too_old
 from coordinator.market.offers import MICRO
 from gridaccord.api.invoicing import run_to_end
-from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
-from gridaccord.billing.documents.outbox import Order
-from gridaccord.billing.documents.writing import INSTALL_EXTRA, write_open_items
-from gridaccord.billing.invoices.ledger import InvoiceError, ledger_path, open_ledger
-from gridaccord.billing.invoices.payments import record_payments, unconfirmed
-from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord.retail.documents.ordered import paid_although_cancelled, record_orders
+from gridaccord.retail.documents.outbox import Order
+from gridaccord.retail.documents.writing import INSTALL_EXTRA, write_open_items
+from gridaccord.retail.invoices.ledger import InvoiceError, ledger_path, open_ledger
+from gridaccord.retail.invoices.payments import record_payments, unconfirmed
+from gridaccord.retail.invoices.tariffs import TariffFile, read_tariffs
 from gridaccord.strictness import strictness_of
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.verdicts import Strictness
@@ -65,7 +65,7 @@ async def _send(
     warnings: list[Diagnostic],
     progress: Callable[[str], None],
 ) -> dict[str, Any]:
-    from gridaccord.billing.sending.batch import Sender
+    from gridaccord.retail.sending.batch import Sender
 
     if not ledger_path(folder).exists():
         raise InvoiceError(f"{folder}: there are no invoices; run `gridaccord invoice` first")

@@ -10,6 +10,7 @@ from pathlib import Path
 from coordinator.extensions.retail.books import SupplyBooks
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.setup.home import Home
+from gridaccord.audit.run_ledgers import open_view
 from gridaccord.backup import codes
 from gridaccord.backup.folder import (
     LEDGER,
@@ -22,7 +23,7 @@ from gridaccord.backup.folder import (
 )
 from gridaccord.backup.restoring import copy_checked, prepare_node
 from gridaccord.backup.saving import files_below, save_files
-from gridaccord.billing.invoices.ledger import (
+from gridaccord.retail.invoices.ledger import (
     CHAIN,
     ELSEWHERE,
     OWN_LEDGER,
@@ -34,9 +35,8 @@ from gridaccord.billing.invoices.ledger import (
     ledger_path,
     place_of,
 )
-from gridaccord.billing.invoices.tariffs import TARIFFS
-from gridaccord.billing.invoices.validator import forget_unfinished_blocks, has_one_validator
-from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord.retail.invoices.tariffs import TARIFFS
+from gridaccord.retail.invoices.validator import forget_unfinished_blocks, has_one_validator
 from gridaccord_base.diagnostics import Diagnostic
 
 _REPLACED = f"{OWN_LEDGER}.replaced-"

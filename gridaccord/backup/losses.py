@@ -18,8 +18,8 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Store
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
+from gridaccord.audit.reconciliation import compared_settlements, hub_ledger
 from gridaccord.backup.report_files import Filed
-from gridaccord.ledgers.reconciliation import compared_settlements, hub_ledger
 from gridaccord_base.text import utc_text
 
 _APPLIED_AGAIN = "the nodes apply them again"

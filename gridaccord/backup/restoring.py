@@ -28,6 +28,7 @@ from coordinator.node.setup.home import Home, NodeSettings, is_address
 from coordinator.node.setup.members import MEMBER, Member, write_settings
 from coordinator.node.setup.mirror_files import ALL_INTERFACES, NOTE, SUCCESSOR, SUCCESSOR_KEY, moved_port, note_folders
 from coordinator.runtime import runtime
+from gridaccord.audit.run_ledgers import open_view
 from gridaccord.backup.folder import (
     GUARD,
     INDICES,
@@ -44,7 +45,6 @@ from gridaccord.backup.folder import (
     new_folder,
     read_manifest,
 )
-from gridaccord.ledgers.run_ledgers import open_view
 from gridaccord_base.settings import read_settings
 
 

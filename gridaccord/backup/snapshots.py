@@ -15,8 +15,8 @@ from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
+from gridaccord.audit.run_ledgers import chain_file, open_view
 from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, BackupError, copy_private
-from gridaccord.ledgers.run_ledgers import chain_file, open_view
 
 SNAPSHOT = "snapshot.sqlite"
 

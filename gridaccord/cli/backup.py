@@ -25,8 +25,8 @@ from gridaccord.backup.invoice_folders import (
 )
 from gridaccord.backup.restoring import can_rejoin, restore_ledger, restore_node
 from gridaccord.backup.saving import save
-from gridaccord.billing.invoices.ledger import is_invoice_folder, ledger_path, place_of
-from gridaccord.billing.invoices.validator import has_one_validator
+from gridaccord.retail.invoices.ledger import is_invoice_folder, ledger_path, place_of
+from gridaccord.retail.invoices.validator import has_one_validator
 from gridaccord.terminal import Quiet, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.json_text import json_text

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.report.compare.figures import Comparison, compare_runs
 from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.compare.page import page

@@ -20,12 +20,12 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum
 from coordinator.ledger.proofs.trusted import TrustedCheckpoint
-from gridaccord.billing.documents.links import reader_token, signer_of
-from gridaccord.billing.documents.notes import checked_note, new_note
+from gridaccord.audit.verify import time as time_text
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.audit import CheckpointFile
 from gridaccord.cli.proofs.provable import completed_readings
-from gridaccord.ledgers.verify import time as time_text
+from gridaccord.retail.documents.links import reader_token, signer_of
+from gridaccord.retail.documents.notes import checked_note, new_note
 from gridaccord.terminal import echo
 from gridaccord.web.holders import Series
 from gridaccord.web.visitor import Eventful, LinkError, Visitor

@@ -14,11 +14,11 @@ import typer
 from coordinator.ledger.storage.files import require_posix
 from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.log import Log, log_all
-from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.audit.meter_keys import state_folder
 from gridaccord.locking import locked_folder
-from gridaccord.operation.gateway.gateway import Gateway
-from gridaccord.operation.gateway.plan import ALERT, NoNode, plan
-from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.member.gateway.gateway import Gateway
+from gridaccord.member.gateway.plan import ALERT, NoNode, plan
+from gridaccord.member.gateway.settings import GatewaySettings
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic

@@ -14,14 +14,14 @@ import typer
 from coordinator.ledger.storage.files import require_posix
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import suits_strict_clients
-from gridaccord.ledgers.run_ledgers import LEDGER, is_region
+from gridaccord.audit.run_ledgers import LEDGER, is_region
 from gridaccord.locking import locked_folder
-from gridaccord.operation import codes
-from gridaccord.operation.openadr.clients import Client, Tokens, read_clients, token_key
-from gridaccord.operation.openadr.prices import Program
-from gridaccord.operation.openadr.server import Server, is_local
-from gridaccord.operation.openadr.vtn import Vtn
-from gridaccord.operation.serving.server import listening_address
+from gridaccord.member import codes
+from gridaccord.member.openadr.clients import Client, Tokens, read_clients, token_key
+from gridaccord.member.openadr.prices import Program
+from gridaccord.member.openadr.server import Server, is_local
+from gridaccord.member.openadr.vtn import Vtn
+from gridaccord.member.serving.server import listening_address
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 

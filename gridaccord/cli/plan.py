@@ -23,10 +23,10 @@ from coordinator.scheduling.pricing.settlement import Payment, payments
 from gridaccord.cli.clear import Co2Price, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.cli.strict_check import stop_if_refused
-from gridaccord.operation.planning.day import Request, Result
-from gridaccord.operation.planning.feeder_planner import planner_of
-from gridaccord.operation.planning.forecast import Forecast, read_priced_case
-from gridaccord.operation.planning.planner import Planner
+from gridaccord.member.daily_plans.day import Request, Result
+from gridaccord.member.daily_plans.feeder_planner import planner_of
+from gridaccord.member.daily_plans.forecast import Forecast, read_priced_case
+from gridaccord.member.daily_plans.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H

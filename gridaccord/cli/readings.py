@@ -17,24 +17,24 @@ from coordinator.extensions.retail.courses import amendments_of
 from coordinator.extensions.retail.records import FOREVER_S
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
 from coordinator.node.setup.home import Home
-from gridaccord.billing import codes
-from gridaccord.billing.invoices.ledger import Ledger, is_invoice_folder, ledger_path, node_calls, open_ledger, place_of
-from gridaccord.billing.invoices.month import customers_of, operated_meters
-from gridaccord.billing.invoices.tariffs import read_strictness, read_tariffs
-from gridaccord.billing.readings.combining import span_of
-from gridaccord.billing.readings.folders import import_meters
-from gridaccord.billing.readings.importing import Imported, foreseen, import_series, is_explained
-from gridaccord.billing.readings.naming import Naming, by_device, lasting_targets
-from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, kwh_text, time_text
-from gridaccord.billing.readings.planning import Choices
-from gridaccord.billing.readings.recording import last_reading_s, record_event
-from gridaccord.billing.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
+from gridaccord.audit.meter_keys import state_folder
+from gridaccord.audit.node_ledger import RegionLedger
+from gridaccord.audit.run_ledgers import region_ledgers
 from gridaccord.inputs.meter_files.formats import Formats, options_in
 from gridaccord.inputs.meter_files.series import Direction, Kind, MeterFormat, MeterSeries, Stamp, Unit
-from gridaccord.ledgers.meter_keys import state_folder
-from gridaccord.ledgers.node_ledger import RegionLedger
-from gridaccord.ledgers.run_ledgers import region_ledgers
-from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
+from gridaccord.member.gateway.store import STORE_FILE, refused_readings
+from gridaccord.retail import codes
+from gridaccord.retail.invoices.ledger import Ledger, is_invoice_folder, ledger_path, node_calls, open_ledger, place_of
+from gridaccord.retail.invoices.month import customers_of, operated_meters
+from gridaccord.retail.invoices.tariffs import read_strictness, read_tariffs
+from gridaccord.retail.meter_imports.combining import span_of
+from gridaccord.retail.meter_imports.folders import import_meters
+from gridaccord.retail.meter_imports.importing import Imported, foreseen, import_series, is_explained
+from gridaccord.retail.meter_imports.naming import Naming, by_device, lasting_targets
+from gridaccord.retail.meter_imports.own_meters import MeterError, OwnMeters, kwh_text, time_text
+from gridaccord.retail.meter_imports.planning import Choices
+from gridaccord.retail.meter_imports.recording import last_reading_s, record_event
+from gridaccord.retail.meter_imports.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import (
     Accept,

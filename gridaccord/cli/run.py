@@ -126,7 +126,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str, printed: Co
 
 def _proof_lines(result: running.RunResult) -> Iterator[str]:
     """Yield what one member proves, and whom it trusts. Its audit has the exact claim."""
-    from gridaccord.ledgers.joint_optimum import gap_text
+    from gridaccord.audit.joint_optimum import gap_text
     from gridaccord.results.overview import read_table, run_overview
 
     proof = result.member_proof

@@ -15,8 +15,8 @@ from typing import Annotated
 import typer
 
 from coordinator.ledger.storage.files import create_private, is_private
-from gridaccord.operation.serving.server import HttpServer, listening_address
-from gridaccord.operation.serving.tls import renewing_context
+from gridaccord.member.serving.server import HttpServer, listening_address
+from gridaccord.member.serving.tls import renewing_context
 from gridaccord.terminal import echo
 from gridaccord.web.application import LIMITS, Site
 from gridaccord.web.ledgers import Folder

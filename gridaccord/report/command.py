@@ -18,8 +18,8 @@ import typer
 
 from actors.fleet.roles import shown_names
 from coordinator.ledger.formats.codec import forget_decoded
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import PARTS
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.run_ledgers import PARTS
 from gridaccord.report.ac import read_ac_summary
 from gridaccord.report.answers import answer_lines
 from gridaccord.report.bidding import bidding_figures, bidding_lines

@@ -11,10 +11,10 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from actors.cluster.machines.disk import remove_folder
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.joint_optimum import JointOptimum
 from gridaccord.figures.codes import STORED_VALUE_ESTIMATE
 from gridaccord.figures.estimates import stored_value_warnings
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.joint_optimum import JointOptimum
 from gridaccord.report.incidents import judge_budgets
 from gridaccord.results.collect import complete_manifest
 from gridaccord.results.overview import production_totals

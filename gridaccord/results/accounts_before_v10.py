@@ -12,7 +12,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.shipments import Shipment
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
-from gridaccord.ledgers.ledger_blocks import LedgerBlock
+from gridaccord.audit.ledger_blocks import LedgerBlock
 
 
 @dataclass

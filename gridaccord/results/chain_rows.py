@@ -14,8 +14,8 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.ledger_blocks import kept_blocks, validator_names
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.ledger_blocks import kept_blocks, validator_names
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.economy_rows import (
     certificate_rows,
     commitment_rows,

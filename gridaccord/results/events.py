@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.results.tables import Row
 from gridaccord.runs import codes
 from gridaccord_base.diagnostics import Diagnostic

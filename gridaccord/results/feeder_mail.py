@@ -18,7 +18,7 @@ from coordinator.interval.chain.region.routing import REMITTED_EVENT, UNCLAIMED_
 from coordinator.interval.statements.letters import Letter
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
-from gridaccord.ledgers.ledger_blocks import LedgerBlock
+from gridaccord.audit.ledger_blocks import LedgerBlock
 
 _PASSED_ON_AS: dict[int, Reason] = {Reason.DEFICIT: Reason.DEFICIT_OF_PARENT, Reason.SURPLUS: Reason.SURPLUS_OF_PARENT}
 

@@ -58,10 +58,10 @@ from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
 from coordinator.migration.coupling import Couplings, nonce_topology
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
-from gridaccord.ledgers.ledger_blocks import LedgerBlock, kept_blocks, read_blocks, replay
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.joint_optimum import HubReplay, JointOptimum, joint_optimum
+from gridaccord.audit.ledger_blocks import LedgerBlock, kept_blocks, read_blocks, replay
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.accounts_before_v10 import Accounts
 from gridaccord.results.hub_sheets import Sheets, SheetVersion
 from gridaccord.results.run_grid import RunLedgers

@@ -40,7 +40,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
 from coordinator.market.voltages import FeederRows, Voltages
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory, ScheduleSet
 from gridaccord.results.run_grid import RunLedgers

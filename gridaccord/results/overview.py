@@ -15,9 +15,9 @@ import pyarrow.parquet as pq
 
 from actors.cluster.settings import SIMULATED_NOTE
 from coordinator.interval.chain.hub_books import HubIntervals
+from gridaccord.audit.run_ledgers import complete_chains
 from gridaccord.figures.overview import Overview
 from gridaccord.figures.totals import totals_of
-from gridaccord.ledgers.run_ledgers import complete_chains
 from gridaccord.results.tables import FOLDER, PRODUCTION, PRODUCTION_FIGURES
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord_base.diagnostics import Diagnostic

@@ -69,9 +69,9 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import first_height, snapshot_height
 from coordinator.migration import predecessor
 from coordinator.node.setup.modules import MODULES
-from gridaccord.ledgers.feeder_gaps import FeederGaps
-from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of
-from gridaccord.ledgers.run_ledgers import ChainFile, read_view
+from gridaccord.audit.feeder_gaps import FeederGaps
+from gridaccord.audit.ledger_blocks import LedgerBlock, blocks_of
+from gridaccord.audit.run_ledgers import ChainFile, read_view
 from gridaccord.results.feeder_mail import FeederMail
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.grid import ELECTRICITY, feeder_resource

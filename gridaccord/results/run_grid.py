@@ -27,8 +27,8 @@ from coordinator.node.setup.bound_files import checked_files
 from coordinator.node.setup.founding.documents import Spread
 from coordinator.node.setup.home import GRID, INTERCONNECTION
 from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_own_grid, read_terms
-from gridaccord.ledgers.ledger_blocks import kept_blocks
-from gridaccord.ledgers.run_ledgers import (
+from gridaccord.audit.ledger_blocks import kept_blocks
+from gridaccord.audit.run_ledgers import (
     ChainFile,
     chain_files,
     complete_chains,

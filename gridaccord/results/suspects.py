@@ -14,7 +14,7 @@ from coordinator.interval.metering.grid_check import GridCheck
 from coordinator.interval.metering.slow_meters import BusReadings, SlowMeter, Tolerances, find_slow_meters
 from coordinator.interval.metering.suspicion import bus_readings
 from coordinator.ledger.storage.reading_store import StoredReadings
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.hub_history import HubHistory
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.run_grid import RunLedgers

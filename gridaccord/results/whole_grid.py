@@ -12,7 +12,7 @@ import numpy as np
 from coordinator.interval.validator.changed_grid import NEW
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine, integers
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W, Conversions, DcNetwork, Security, SplitRule
 from topology.lost_infeed import with_splits

@@ -19,7 +19,7 @@ from coordinator.market.tree.layout import TOP
 from coordinator.node.setup.bound_files import FileChanged, checked_files, file_digest
 from coordinator.node.setup.home import RUN_FACTS
 from coordinator.runtime import runtime
-from gridaccord.ledgers.run_ledgers import ChainFile, open_view
+from gridaccord.audit.run_ledgers import ChainFile, open_view
 from gridaccord.runs.committees import Committees
 from gridaccord.runs.partitions import cut_off_in, killed_feeders_in, silent_in
 from gridaccord.runs.run_folder import RunFolder

@@ -38,7 +38,7 @@ from actors.cluster.sources import library_versions
 from actors.fleet.plan import PlannedStore
 from coordinator.ledger.storage.files import replace_file, sync_folder, write_synced
 from coordinator.node.setup.consortium import unfinished
-from gridaccord.ledgers.run_ledgers import PARTS
+from gridaccord.audit.run_ledgers import PARTS
 from gridaccord.locking import now_iso
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from actors.fleet.roles import registered_identities
 from coordinator.settings.security import monitoring_of
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.collect.with_feeders import with_feeders
 from gridaccord.results.interval_outcome import IntervalOutcome, stated_voltages

@@ -18,8 +18,8 @@ from typing import Any
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.proofs.audit import AuditReport, Finding
 from coordinator.ledger.storage.database import open_database
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.runs import audit_worker
 
 Audits = dict[str, Future[AuditReport]]

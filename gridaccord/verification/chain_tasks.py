@@ -11,7 +11,7 @@ from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.state import Applied
 from coordinator.ledger.proofs.audit import AuditReport, audit, audit_copies
 from coordinator.node.setup.modules import MODULES
-from gridaccord.ledgers.run_ledgers import LEDGER, chain_file
+from gridaccord.audit.run_ledgers import LEDGER, chain_file
 from gridaccord.results.chain_rows import chain_rows
 from gridaccord.results.feeder_outcome import FeederRecord, divisions_of
 from gridaccord.results.hub_history import HubFollower, HubPart

@@ -19,7 +19,7 @@ from coordinator.ledger.machine.meter_log import Happened, MeterEvent, logs
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.verification.bill_rules import Point, Street, billed_wh, energy_wh, metering_points
 from gridaccord.verification.meter_rules import (

@@ -10,8 +10,8 @@ from typing import Any
 
 from coordinator.ledger.proofs.audit import AuditReport
 from coordinator.node.setup.bound_files import deciding_files, stored_file
-from gridaccord.ledgers.joint_optimum import JointOptimum, joint_optimum
-from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, ChainFile, chain_files
+from gridaccord.audit.joint_optimum import JointOptimum, joint_optimum
+from gridaccord.audit.run_ledgers import CONSORTIUM, LEDGER, ChainFile, chain_files
 from gridaccord.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
 from gridaccord.results.hub_history import read_hub_history
 from gridaccord.results.region_history import RegionHistory

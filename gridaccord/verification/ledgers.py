@@ -14,7 +14,7 @@ from coordinator.ledger.formats.records import MISCONDUCT, VALIDATOR
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.proofs.audit_signed import FORMAT_2_SCOPE
-from gridaccord.ledgers.run_ledgers import (
+from gridaccord.audit.run_ledgers import (
     CONSORTIUM,
     LEDGER,
     ChainFile,

@@ -16,7 +16,7 @@ from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.schedules import Schedule, ScheduledLosses
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.verification.bill_rules import credit_micro
 from gridaccord.verification.contract_rules import settled_intervals

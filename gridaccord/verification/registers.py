@@ -11,7 +11,7 @@ from operator import add
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.storage.reading_store import StoredReadings
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 
 
 class Registers:

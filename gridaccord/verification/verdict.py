@@ -10,7 +10,7 @@ from actors.fleet.storage import UNITS_PER_WH
 from coordinator.consensus.validators import max_faulty
 from coordinator.interval.statements.topics import Interval
 from coordinator.scheduling.model import State, Unit, UnitPlan
-from gridaccord.ledgers.joint_optimum import JointOptimum
+from gridaccord.audit.joint_optimum import JointOptimum
 from gridaccord.results.tables import Row
 
 

@@ -27,8 +27,8 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import Rejected
 from coordinator.node.network.access import Bucket
 from coordinator.node.setup.errors import PeerRefused
-from gridaccord.operation.serving.limits import Limits
-from gridaccord.operation.serving.replies import json_reply
+from gridaccord.member.serving.limits import Limits
+from gridaccord.member.serving.replies import json_reply
 from gridaccord.web import blocks, operators
 from gridaccord.web.customers import Customers
 from gridaccord.web.funds import Funds
@@ -239,7 +239,7 @@ def _fixed_routes() -> list[Route]:
         page = page.replace("{{scripts}}", "".join(f'<script src="{one}.js"></script>' for one in (*scripts, name)))
         routes.append(_fixed("/" if name == "market" else f"/{name}", page, "text/html"))
     own = ("web.css", *(file.name for file in here.iterdir() if file.name.endswith(".js")))
-    verifiers = (files("gridaccord.ledgers"), ("verify.py", "proof.js"))
+    verifiers = (files("gridaccord.audit"), ("verify.py", "proof.js"))
     for folder, names in ((report, _FROM_REPORT), (here, own), verifiers):
         for name in names:
             routes.append(_fixed(f"/{name}", folder.joinpath(name).read_text("utf-8"), _TYPES[name.partition(".")[2]]))

@@ -40,7 +40,7 @@ from coordinator.node.network.access import Bucket
 from coordinator.node.parties.entries import linked_keys
 from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, checked_request, party_with
-from gridaccord.ledgers.node_ledger import interval_at
+from gridaccord.audit.node_ledger import interval_at
 from gridaccord.web.blocks import named_chain
 from gridaccord.web.holders import Recording, Visit
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger

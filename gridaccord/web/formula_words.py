@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from coordinator.extensions.contracts.formula import FormulaError, Term
 from coordinator.extensions.retail.counting import CHARGED, names_of
 from coordinator.extensions.retail.tariffs import Component, Formula, Unit
-from gridaccord.billing.invoices.formulas import term_of
+from gridaccord.retail.invoices.formulas import term_of
 
 _FACTS = {
     "withdrawn_wh": "your electricity from the grid",

@@ -21,7 +21,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.metrics import NodeMetrics
 from coordinator.runtime import runtime
-from gridaccord.operation.openadr.prices import price_per_mwh
+from gridaccord.member.openadr.prices import price_per_mwh
 from gridaccord.web.flows import Line, interconnection_of, lines
 from gridaccord.web.ledgers import Folder, Json, OpenLedger
 from gridaccord_base.errors import GridAccordError

@@ -28,12 +28,12 @@ from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.readings import DURATION_MAX_S
 from coordinator.ledger.proofs.proof_file import proof_of_receipt
 from coordinator.node.parties.series import ranges_of
-from gridaccord.billing.documents.notes import checked_note, note_file, store_note
-from gridaccord.billing.documents.page import with_current_link
-from gridaccord.billing.documents.writing import page_file
-from gridaccord.billing.invoices.customers import read_addresses
-from gridaccord.billing.invoices.ledger import open_ledger
-from gridaccord.billing.invoices.tariffs import read_tariffs
+from gridaccord.retail.documents.notes import checked_note, note_file, store_note
+from gridaccord.retail.documents.page import with_current_link
+from gridaccord.retail.documents.writing import page_file
+from gridaccord.retail.invoices.customers import read_addresses
+from gridaccord.retail.invoices.ledger import open_ledger
+from gridaccord.retail.invoices.tariffs import read_tariffs
 from gridaccord.web.ledgers import Json, OpenLedger
 from gridaccord.web.owing import open_items
 from gridaccord.web.price_history import dated_terms

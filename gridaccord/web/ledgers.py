@@ -23,9 +23,9 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.database import MIGRATE, REMEDY
 from coordinator.ledger.storage.store import Store, node_reader
 from coordinator.node.setup.home import Home
-from gridaccord.billing.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file, check_one_piece, reading, stored_view
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.run_ledgers import CONSORTIUM, LEDGER, chain_file, check_one_piece, reading, stored_view
+from gridaccord.retail.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
 from gridaccord.runs.run_folder import RunFolder
 
 Json = dict[str, object]

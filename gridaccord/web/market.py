@@ -21,7 +21,7 @@ from coordinator.interval.statements.topics import Interval, claim_nonce, exchan
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import MICRO
-from gridaccord.operation.openadr.prices import price_per_mwh
+from gridaccord.member.openadr.prices import price_per_mwh
 from gridaccord.web.flows import borders, interconnection_of
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
 from topology.regions import Interconnection

@@ -15,10 +15,10 @@ from coordinator.node.services.alerts import CRITICAL, WARNING
 from coordinator.node.services.member_alerts import absence
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.mirror_files import check_not_replaced
-from gridaccord.ledgers.meter_keys import state_folder
-from gridaccord.ledgers.orders import waiting_orders
-from gridaccord.ledgers.run_ledgers import LEDGER
-from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
+from gridaccord.audit.meter_keys import state_folder
+from gridaccord.audit.orders import waiting_orders
+from gridaccord.audit.run_ledgers import LEDGER
+from gridaccord.member.gateway.store import STORE_FILE, refused_readings
 from gridaccord.results.tables import FOLDER as TABLES
 from gridaccord.results.tables import StoredTables
 from gridaccord.runs.run_folder import COMPLETE

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from coordinator.extensions.retail.open_items import OpenItem, OpenItems
-from gridaccord.billing.documents.content import due_day, is_collected
-from gridaccord.billing.invoices.customers import Address
-from gridaccord.billing.invoices.pages import ANY_LANGUAGE
-from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.retail.documents.content import due_day, is_collected
+from gridaccord.retail.invoices.customers import Address
+from gridaccord.retail.invoices.pages import ANY_LANGUAGE
+from gridaccord.retail.invoices.tariffs import TariffFile
 from gridaccord.web.ledgers import Json
 
 

@@ -14,8 +14,8 @@ from itertools import pairwise
 from coordinator.extensions.retail.books import COMMUNITY, PRICES, SupplyBooks, key_of
 from coordinator.extensions.retail.records import FOREVER_S, Supply
 from coordinator.extensions.retail.tariffs import Community, Component, ListedSale, PriceList, Rate
-from gridaccord.billing.invoices.gaps import local_text
-from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.retail.invoices.gaps import local_text
+from gridaccord.retail.invoices.tariffs import TariffFile
 from gridaccord.web.ledgers import Json
 from gridaccord.web.tariffs import prices_in_words
 

@@ -10,7 +10,7 @@ from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.extensions.contracts.terms import PPM
 from coordinator.extensions.retail.records import FOREVER_S, Item, Supply
 from coordinator.extensions.retail.tariffs import MARKET, Community, Component, PriceList, Rate, SharingKey, VatRates
-from gridaccord.ledgers.verify import decimal, money
+from gridaccord.audit.verify import decimal, money
 from gridaccord.web.formula_words import formula_in_words
 
 _OLD_TARIFF = (

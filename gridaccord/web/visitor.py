@@ -21,9 +21,9 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.proofs.proof_file import ProofFile, decode_proof_file
 from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.parties.requests import Page, sign_request
-from gridaccord.billing.documents.links import TOKEN, signer_of
-from gridaccord.billing.documents.notes import Note, checked_note
-from gridaccord.ledgers.proofs import checked_evidence
+from gridaccord.audit.proofs import checked_evidence
+from gridaccord.retail.documents.links import TOKEN, signer_of
+from gridaccord.retail.documents.notes import Note, checked_note
 from gridaccord.web.holders import Deed, Series
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text

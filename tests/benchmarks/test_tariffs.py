@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from benchmarks.tariffs import import_houses, our_bills
-from gridaccord.billing.invoices.ledger import preview_ledger
+from gridaccord.retail.invoices.ledger import preview_ledger
 
 TIERS = {
     "energyratestructure": [[{"rate": 0.1, "max": 500, "unit": "kWh"}, {"rate": 0.2, "unit": "kWh"}]],

@@ -13,10 +13,10 @@ from pydantic import BaseModel
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.settings.contract_file import ContractFile
-from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord.cli.consortium.contents import encode_content
 from gridaccord.cli.consortium.grid_file import ChangeFile
-from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.member.gateway.settings import GatewaySettings
+from gridaccord.retail.invoices.tariffs import TariffFile
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.adequacy.inputs import Weather
 from gridaccord.studies.sweep.combinations import SweepFile

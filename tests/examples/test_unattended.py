@@ -23,7 +23,7 @@ from coordinator.node.setup.consortium import Consortium, create_consortium
 from examples.unattended import files
 from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import HARBOUR, HYDRO, SQUARE, Grid
-from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
+from gridaccord.audit.run_ledgers import LEDGER, read_ledger
 from gridaccord_base.settings import read_settings
 from tests.docs.pages import PAGES
 from tests.examples.support import proves

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT, environment
 from coordinator.interval.chain.region import RegionIntervals
-from gridaccord.ledgers.run_ledgers import chain_file, read_ledger
+from gridaccord.audit.run_ledgers import chain_file, read_ledger
 from gridaccord.results.region_history import read_region_history
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import Program, is_simulated, launch

@@ -14,9 +14,9 @@ from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
+from gridaccord.audit import verify
+from gridaccord.audit.run_ledgers import chain_files
 from gridaccord.cli.proofs.provable import KINDS
-from gridaccord.ledgers import verify
-from gridaccord.ledgers.run_ledgers import chain_files
 from tests.coordinator.extensions.contracts.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
 from tests.gridaccord.results.run_folders import LOAD, METER

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from coordinator.ledger.storage.store import Store
-from gridaccord.billing.invoices.validator import upgrade
+from gridaccord.retail.invoices.validator import upgrade
 from tests.releases.stored import FORMAT_2, FORMAT_3, RELEASES, unpack
 
 
@@ -33,7 +33,7 @@ def shared_upgrades(shared_folder, monkeypatch):
                 await upgrade(home, chain)
                 shutil.copytree(folder, upgraded)
 
-    monkeypatch.setattr("gridaccord.billing.invoices.ledger.upgrade", upgrade_once)
+    monkeypatch.setattr("gridaccord.retail.invoices.ledger.upgrade", upgrade_once)
 
 
 @pytest.fixture(params=RELEASES)

@@ -40,17 +40,17 @@ MANUAL = (
 YAML_FILES = {
     "card": "coordinator.node.parties.folder:Card",
     "change": "gridaccord.cli.consortium.grid_file:ChangeFile",
-    "clients": "gridaccord.operation.openadr.clients:Clients",
+    "clients": "gridaccord.member.openadr.clients:Clients",
     "consortium": "coordinator.node.setup.founding.terms:Consortium",
     "contracts": "coordinator.settings.contract_file:ContractFile",
-    "gateway": "gridaccord.operation.gateway.settings:GatewaySettings",
+    "gateway": "gridaccord.member.gateway.settings:GatewaySettings",
     "member": "coordinator.node.setup.members:Member",
     "node": "coordinator.node.setup.home:NodeSettings",
     "region": "coordinator.node.setup.founding.own_region:RegionFile",
     "scenario": "gridaccord:Scenario",
     "study": "gridaccord.studies.sweep.combinations:Study",
     "sweep": "gridaccord.studies.sweep.combinations:SweepFile",
-    "tariffs": "gridaccord.billing.invoices.tariffs:TariffFile",
+    "tariffs": "gridaccord.retail.invoices.tariffs:TariffFile",
     "weather": "gridaccord.studies.adequacy.inputs:Weather",
 }
 GENERATED_LISTS = "run-tables|figures|measured-columns|sweep-columns|chain-sweep-columns|metrics|codes"

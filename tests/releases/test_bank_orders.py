@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from gridaccord import invoice, send
-from tests.gridaccord.billing.invoices.support import assert_books_add_up
-from tests.gridaccord.billing.sending.support import write_meter
-from tests.gridaccord.billing.sending.test_send import collected, ordered
+from tests.gridaccord.retail.invoices.support import assert_books_add_up
+from tests.gridaccord.retail.sending.support import write_meter
+from tests.gridaccord.retail.sending.test_send import collected, ordered
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys
 from tests.releases.stored import read_json, restore_keys

@@ -14,12 +14,12 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.node.hosting.writer import Writer
 from coordinator.node.setup.home import Home
 from gridaccord import read_case
-from gridaccord.billing.invoices.validator import upgrade
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
+from gridaccord.retail.invoices.validator import upgrade
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.market_day import run_day
-from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, totals
+from tests.gridaccord.retail.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
 from tests.releases.stored import (

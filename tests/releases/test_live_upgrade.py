@@ -27,8 +27,8 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION, Rule, in_force
 from coordinator.ledger.storage.store import Store
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.ledger_blocks import replay
-from gridaccord.ledgers.run_ledgers import chain_file, read_ledger
+from gridaccord.audit.ledger_blocks import replay
+from gridaccord.audit.run_ledgers import chain_file, read_ledger
 from gridaccord.verification.contract_rules import settled_intervals
 from gridaccord.verification.economy import check_contracts
 from gridaccord.verification.verdict import Check

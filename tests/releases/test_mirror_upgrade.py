@@ -7,7 +7,7 @@ import pytest
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT
 from coordinator.ledger.machine import accounts
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.gridaccord.pilot import MEMBERS, Pilot, succeed
 from tests.releases.stored import RELEASE_0_10
 from tests.releases.test_live_upgrade import released  # noqa: F401

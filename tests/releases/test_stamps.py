@@ -17,7 +17,7 @@ from coordinator.node.cross_chain.escrow_index import EscrowIndex
 from coordinator.node.readings.file import BatchFile
 from coordinator.node.transactions.transaction_index import TransactionIndex
 from gridaccord import GridAccordError, read_scenario, read_tables
-from gridaccord.operation.gateway.store import Store
+from gridaccord.member.gateway.store import Store
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario import scenario

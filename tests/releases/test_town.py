@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION, in_force
-from gridaccord.ledgers.run_ledgers import read_ledger
-from tests.gridaccord.billing.invoices.support import invoice, totals
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.gridaccord.pilot import succeed
+from tests.gridaccord.retail.invoices.support import invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import equip, read_json, simulated_from_now
 from tests.releases.test_continuing import serve, until

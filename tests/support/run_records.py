@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
 from gridaccord.results.collect.rows import _named_rows, _rows_of_chains, write_record
 from gridaccord.results.feeder_outcome import FeederRecord, divisions_of

@@ -8,7 +8,7 @@
        root of another Merkle tree, such as a batch of readings. One more path then proves one reading, or a `Range`.
 
 The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. This module collects
-the evidence. `gridaccord/ledgers/verify.py` checks it, and derives the sentence that must be the file's `statement`.
+the evidence. `gridaccord/audit/verify.py` checks it, and derives the sentence that must be the file's `statement`.
 """
 
 from __future__ import annotations

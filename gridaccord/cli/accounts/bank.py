@@ -37,13 +37,13 @@ from coordinator.node.services.member_alerts import dispute_alerts
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.mirror_files import check_not_replaced
+from gridaccord.audit.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.accounts.party import OwnFolder
 from gridaccord.cli.accounts.statement import Statement, read_statement, still_to_pay
 from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.sending import submit_once
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath
-from gridaccord.ledgers.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.terminal import echo, table_console
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text

@@ -26,14 +26,14 @@ from coordinator.ledger.storage.database import first_height, is_format_2
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.run_ledgers import reading, region_ledgers, scores_of, stored_view
+from gridaccord.audit.settled_bills import earlier_versions, settled_bills
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.bill_versions import Version, cause_of_charge, versions_of
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt
 from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import reading, region_ledgers, scores_of, stored_view
-from gridaccord.ledgers.settled_bills import earlier_versions, settled_bills
 from gridaccord.terminal import echo, show_diagnostics, table_console
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import some_of, utc_text

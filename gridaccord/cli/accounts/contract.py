@@ -62,6 +62,9 @@ from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.settings.contract_file import ContractFile, ContractTerms, runs_as_typed
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.orders import order_state, order_text
+from gridaccord.audit.run_ledgers import region_files
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.contract_text import described_for_party
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt
@@ -76,9 +79,6 @@ from gridaccord.cli.consortium.serve import (
     view_of,
     with_client,
 )
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.orders import order_state, order_text
-from gridaccord.ledgers.run_ledgers import region_files
 from gridaccord.report.plot import plot_payments
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
@@ -331,7 +331,7 @@ def propose(
 
 
 async def _propose_supply(home: Path, folder: Path, chain: str) -> None:
-    from gridaccord.billing.invoices import ledger, month, tariffs, terms
+    from gridaccord.retail.invoices import ledger, month, tariffs, terms
 
     prices = tariffs.read_tariffs(folder)
     ledger.use_node(folder, home, chain)

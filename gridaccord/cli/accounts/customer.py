@@ -12,14 +12,14 @@ from typing import Annotated
 import segno
 import typer
 
-from gridaccord.billing import codes
-from gridaccord.billing.documents.erasing import erase_customer, files_of
-from gridaccord.billing.documents.links import Tokens, customer_link
-from gridaccord.billing.documents.writing import TABLE
-from gridaccord.billing.invoices.customers import CUSTOMERS
-from gridaccord.billing.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
-from gridaccord.billing.invoices.tariffs import read_tariffs
-from gridaccord.ledgers.verify import money
+from gridaccord.audit.verify import money
+from gridaccord.retail import codes
+from gridaccord.retail.documents.erasing import erase_customer, files_of
+from gridaccord.retail.documents.links import Tokens, customer_link
+from gridaccord.retail.documents.writing import TABLE
+from gridaccord.retail.invoices.customers import CUSTOMERS
+from gridaccord.retail.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
+from gridaccord.retail.invoices.tariffs import read_tariffs
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.text import suggestion
 

@@ -10,7 +10,7 @@ import typer
 from rich.table import Table
 
 from gridaccord.api import invoicing
-from gridaccord.billing.documents.writing import DRAFTS, INVOICES
+from gridaccord.retail.documents.writing import DRAFTS, INVOICES
 from gridaccord.terminal import (
     Accept,
     Quiet,

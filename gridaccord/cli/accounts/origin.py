@@ -14,9 +14,9 @@ from coordinator.extensions.contracts.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.home import Home
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.run_ledgers import LEDGER, read_ledger
 from gridaccord.cli.consortium.serve import AsJson, HomePath
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
 from gridaccord.terminal import echo
 from gridaccord_base.json_text import json_text
 

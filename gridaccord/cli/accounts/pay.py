@@ -31,6 +31,8 @@ from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.services.proving import verify_receipt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from gridaccord.audit.orders import missing_signatures
+from gridaccord.audit.run_ledgers import LEDGER, open_view
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.consortium.remote import remote_region
@@ -46,8 +48,6 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.cli.strict_check import stop_if_refused
-from gridaccord.ledgers.orders import missing_signatures
-from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json

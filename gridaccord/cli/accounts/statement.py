@@ -28,9 +28,9 @@ from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.suspense import Stray, StrayCause, open_entries
 from coordinator.ledger.storage.database import missing_history
 from coordinator.market.offers import CENT_MICRO
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.orders import money_text, order_text, policy_text
-from gridaccord.ledgers.run_ledgers import ChainFile, stored_view
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.orders import money_text, order_text, policy_text
+from gridaccord.audit.run_ledgers import ChainFile, stored_view
 from gridaccord_base.text import printable, utc_text
 
 Balances = Counter[tuple[str, str]]

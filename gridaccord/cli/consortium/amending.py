@@ -21,8 +21,8 @@ from coordinator.node.setup.founding.folders import add_terms, amend_settings, c
 from coordinator.node.setup.founding.running import Views
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import validator_of
+from gridaccord.audit.run_ledgers import node_views
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, register_keys, view_of, with_client
-from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.json_text import json_text

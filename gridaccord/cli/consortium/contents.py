@@ -23,8 +23,8 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.approvals import Approvers
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
+from gridaccord.audit.changes import TYPED_CHANGES
 from gridaccord.cli.consortium.natural_units import read_content
-from gridaccord.ledgers.changes import TYPED_CHANGES
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.setting_errors import explain

@@ -21,10 +21,10 @@ from coordinator.node.setup.founding.folders import complete_home
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_genesis import market_case
 from coordinator.node.setup.interval_settings import IntervalSettings
+from gridaccord.audit.run_ledgers import node_views
 from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.cli.strict_check import stop_if_refused
-from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.refusals import IN_CONSORTIA
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
@@ -152,7 +152,7 @@ def _write_gateway_file(
     home: Path, member: str, region: str, case: Case, sections: Mapping[str, Any], intervals: IntervalSettings
 ) -> None:
     """Draft the file of a member's gateway, unless it has one. `sections` are those of the region's genesis."""
-    from gridaccord.operation.gateway.draft import draft_gateway
+    from gridaccord.member.gateway.draft import draft_gateway
 
     draft = draft_gateway(case, region, sections[NAME], member, has_tie_meters=intervals.tie_meters is not None)
     if not draft:

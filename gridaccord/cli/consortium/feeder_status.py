@@ -16,7 +16,7 @@ from coordinator.interval.chain.region.feeder_books import (
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
-from gridaccord.ledgers.run_ledgers import open_view, region_ledgers
+from gridaccord.audit.run_ledgers import open_view, region_ledgers
 from gridaccord_base.text import printable, utc_text
 from topology.units import W_PER_MW
 

@@ -23,11 +23,11 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import feeder_knowledge, files_of_region, read_own_grid, read_terms
 from coordinator.node.setup.trading import check_trading
+from gridaccord.audit.run_ledgers import latest_grid_file
 from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
-from gridaccord.ledgers.run_ledgers import latest_grid_file
-from gridaccord.operation.codes import GRID_CHANGE_SKIPPED
+from gridaccord.member.codes import GRID_CHANGE_SKIPPED
 from gridaccord.runs.codes import PLAN_IGNORES_GRID_CHANGE
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json

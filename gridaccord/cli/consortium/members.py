@@ -45,6 +45,7 @@ from coordinator.node.setup.members import (
     create_member,
     validator_of,
 )
+from gridaccord.audit.run_ledgers import LEDGER, open_view
 from gridaccord.backup.snapshots import add_snapshots, install_snapshots
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.cli.consortium import codes
@@ -65,7 +66,6 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.cli.consortium.trust_guard import check_admission
-from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.terminal import Quiet, echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError, refused_at
 from gridaccord_base.setting_errors import explain

@@ -21,8 +21,8 @@ from coordinator.node.setup.certificates import AUTHORITY, HOLDERS, record_issue
 from coordinator.node.setup.home import Home, make_private
 from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
+from gridaccord.audit.run_ledgers import CONSORTIUM, LEDGER, chain_file
 from gridaccord.cli.consortium.serve import AsJson, Output
-from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file
 from gridaccord.terminal import Quiet, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json, note_texts
 from gridaccord_base.json_text import json_text

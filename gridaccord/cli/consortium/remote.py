@@ -11,7 +11,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.parties.folder import CARD, KEY, Card, open_party
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.home import Home
-from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
+from gridaccord.audit.run_ledgers import LEDGER, read_ledger
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 

@@ -13,7 +13,7 @@ from coordinator.ledger.machine.approvals import control_of
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.node.setup.credential_files import GATEWAY_KEY
 from coordinator.node.setup.home import Home
-from gridaccord.ledgers.run_ledgers import LEDGER, open_view
+from gridaccord.audit.run_ledgers import LEDGER, open_view
 from protos.gridaccord.v1 import service_pb2 as pb
 
 

@@ -31,11 +31,11 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Level, Log, log_all
 from coordinator.node.setup.mirror_files import check_not_replaced
+from gridaccord.audit.orders import waiting_orders
+from gridaccord.audit.run_ledgers import LEDGER, latest_grid_file, open_view, read_ledger, scores_of
 from gridaccord.cli.consortium.feeder_status import bidding_lines, bidding_of
 from gridaccord.cli.consortium.safeguards import missing_safeguards
 from gridaccord.cli.consortium.sending import refuse_used_key, submit_once
-from gridaccord.ledgers.orders import waiting_orders
-from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, open_view, read_ledger, scores_of
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text

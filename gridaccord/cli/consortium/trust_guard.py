@@ -34,8 +34,8 @@ from coordinator.node.setup.identity import (
 )
 from coordinator.node.setup.members import Member
 from coordinator.runtime import runtime
+from gridaccord.audit.run_ledgers import LEDGER
 from gridaccord.cli.consortium.serve import view_of
-from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 

@@ -22,10 +22,10 @@ from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store, read_genesis
 from coordinator.node.cross_chain.differences import Difference
-from gridaccord.billing.invoices.auditing import wrong_invoice
+from gridaccord.audit.reconciliation import differences_of, hub_ledger
+from gridaccord.audit.run_ledgers import chain_file, is_region
 from gridaccord.cli.audit_progress import audit_progress
-from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
-from gridaccord.ledgers.run_ledgers import chain_file, is_region
+from gridaccord.retail.invoices.auditing import wrong_invoice
 from gridaccord.screen import Details, Priority, Section, labelled, show_screen, whole
 from gridaccord.terminal import AsJson, Quiet, echo
 from gridaccord_base.errors import ConfigurationError
@@ -34,7 +34,7 @@ from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of, some_of
 
 if TYPE_CHECKING:
-    from gridaccord.ledgers.market_audit import MarketAudit
+    from gridaccord.audit.market_audit import MarketAudit
 
 LEDGER_FILE = "ledger.sqlite"
 _CHAIN_ID_DIGITS = 64
@@ -86,7 +86,7 @@ def audit(
         raise ConfigurationError(f"--chain-id and --checkpoint are for one chain; give {path / 'chains' / 'NAME'}")
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
     # The replay of a hub needs the solver's libraries, which `--help` should not wait for.
-    from gridaccord.ledgers.market_audit import MarketAudit
+    from gridaccord.audit.market_audit import MarketAudit
 
     market = MarketAudit()
     documents = {}

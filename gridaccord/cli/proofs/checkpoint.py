@@ -10,9 +10,9 @@ import typer
 from coordinator.ledger.proofs.proof_file import decode_proof_file, recertified
 from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers import verify
-from gridaccord.ledgers.proofs import as_invalid_proof
-from gridaccord.ledgers.run_ledgers import ChainFile, chain_files
+from gridaccord.audit import verify
+from gridaccord.audit.proofs import as_invalid_proof
+from gridaccord.audit.run_ledgers import ChainFile, chain_files
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 

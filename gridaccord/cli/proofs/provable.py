@@ -32,8 +32,8 @@ from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.store import Store
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.series import ranges_of
-from gridaccord.ledgers import verify
-from gridaccord.ledgers.proofs import as_invalid_proof, with_statement
+from gridaccord.audit import verify
+from gridaccord.audit.proofs import as_invalid_proof, with_statement
 
 _OF_EXCERPTS = ("account", "bill", "contract", "payment")
 

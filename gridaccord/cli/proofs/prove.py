@@ -14,15 +14,15 @@ from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.ledger.storage.store import Store
 from coordinator.node.network.mirror_calls import await_mirror
 from coordinator.node.parties.remote import ALL_INTERVALS
+from gridaccord.audit import verify as verifier
+from gridaccord.audit.proofs import as_invalid_proof
+from gridaccord.audit.run_ledgers import chain_files
 from gridaccord.cli.accounts.party import read_excerpt
 from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
 from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own
 from gridaccord.cli.proofs.short_form import is_short_form, prove_short
-from gridaccord.ledgers import verify as verifier
-from gridaccord.ledgers.proofs import as_invalid_proof
-from gridaccord.ledgers.run_ledgers import chain_files
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion

@@ -16,9 +16,9 @@ from coordinator.ledger.storage.store import Store
 from coordinator.node.network.client import Client
 from coordinator.node.services.proving import verify_account, verify_receipt
 from coordinator.node.setup.home import Home
+from gridaccord.audit.run_ledgers import chain_files
 from gridaccord.cli.consortium.serve import chain_of, with_client
 from gridaccord.cli.proofs.provable import prove_from
-from gridaccord.ledgers.run_ledgers import chain_files
 from gridaccord.terminal import echo
 from gridaccord_base.json_text import json_text
 from protos.gridaccord.v1 import service_pb2 as pb

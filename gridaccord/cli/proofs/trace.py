@@ -30,13 +30,13 @@ from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.storage.store import Store
 from coordinator.market.fixed_point import PRICE_BITS
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.ledger_blocks import validator_names
+from gridaccord.audit.reconciliation import hub_ledger
+from gridaccord.audit.run_ledgers import chain_file, region_files
+from gridaccord.audit.verify import decimal, during, money, signed_decimal
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.provable import seconds_of
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.ledger_blocks import validator_names
-from gridaccord.ledgers.reconciliation import hub_ledger
-from gridaccord.ledgers.run_ledgers import chain_file, region_files
-from gridaccord.ledgers.verify import decimal, during, money, signed_decimal
 from gridaccord.terminal import echo
 from gridaccord_base.json_text import json_text
 

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 import pandas as pd
 import pyarrow as pa
 
+from gridaccord.audit.errors import RunError
 from gridaccord.figures.definitions import FIGURES, MONEY, PRICE
 from gridaccord.figures.gains import GROUPS, Gains, RegionTotals, gains
 from gridaccord.figures.overview import Overview
-from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare import codes
 from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values, indices
 from gridaccord.report.compare.gains import has_surpluses, regions_with_other_loads

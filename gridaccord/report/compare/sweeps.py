@@ -10,8 +10,8 @@ from typing import Any
 
 import pyarrow as pa
 
+from gridaccord.audit.errors import RunError
 from gridaccord.figures.definitions import MONEY
-from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
 from gridaccord.studies.sweep.columns import label_of
 from gridaccord.studies.sweep.combinations import shown_value

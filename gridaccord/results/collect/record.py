@@ -10,10 +10,10 @@ from typing import Any
 
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.storage.files import replace_file
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.feeder_gaps import highest_feeders
-from gridaccord.ledgers.joint_optimum import feeder_optimum, joint_optimum
-from gridaccord.ledgers.run_ledgers import is_home
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.feeder_gaps import highest_feeders
+from gridaccord.audit.joint_optimum import feeder_optimum, joint_optimum
+from gridaccord.audit.run_ledgers import is_home
 from gridaccord.results.events import Event, read_events
 from gridaccord.results.feeder_outcome import FeederRecord, divisions_of
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_kept_hubs

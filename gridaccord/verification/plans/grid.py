@@ -29,7 +29,7 @@ from coordinator.scheduling.pricing.blocks import TOLERANCE_W
 from coordinator.scheduling.pricing.certificate import TOLERANCE_PRICE
 from coordinator.scheduling.pricing.result import Priced, Terms
 from coordinator.scheduling.rehearsal.feeder_limits import FEEDER_ROW
-from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord.audit.run_ledgers import open_view
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.production import RunCase
 from gridaccord.results.whole_grid import WholeGrid, join_changed

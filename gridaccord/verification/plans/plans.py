@@ -18,7 +18,7 @@ from coordinator.scheduling.bands import begun
 from coordinator.scheduling.costs import shares_micro
 from coordinator.scheduling.model import State, Store, Unit, UnitPlan, Unused
 from coordinator.scheduling.storage import discharged_w, power_range_w, spillable_w
-from gridaccord.ledgers.run_ledgers import has_module
+from gridaccord.audit.run_ledgers import has_module
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.region_history import RegionHistory

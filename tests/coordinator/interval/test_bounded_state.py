@@ -15,7 +15,7 @@ from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.test_intervals import TIE_METERS, offer_all
 from tests.coordinator.ledger.support import codes
 from tests.coordinator.node.small_market import OPENS_S, cut_grid, small_hours, write_grid
-from tests.gridaccord.billing.readings.utility import Utility
+from tests.gridaccord.retail.meter_imports.utility import Utility
 
 WINDOW, PERIOD = 3, 4
 """The correction window, and the intervals after which offers and sessions repeat."""

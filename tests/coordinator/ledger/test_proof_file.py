@@ -20,8 +20,8 @@ from coordinator.ledger.machine.genesis import Format2Identity
 from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.proofs.proof_file import ProofFile, decode_proof_file, proof_of_entries, proven_header
 from coordinator.ledger.storage.store import Store
+from gridaccord.audit import verify
 from gridaccord.cli.proofs.provable import prove_from
-from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import VALIDATORS, Chain, change
 

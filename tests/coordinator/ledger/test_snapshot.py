@@ -27,7 +27,7 @@ from coordinator.ledger.storage.database import (
 )
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers.market_audit import MarketAudit
+from gridaccord.audit.market_audit import MarketAudit
 from tests.coordinator.ledger.monitor import verify_consistency
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
 from tests.gridaccord.support import gridaccord

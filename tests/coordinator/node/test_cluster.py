@@ -26,7 +26,7 @@ from coordinator.node.services.proving import verify_account
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.test_different_seats import succeed
 from tests.gridaccord.support import gridaccord

@@ -10,7 +10,7 @@ from benchmarks.processes import SERVE
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from gridaccord.results.run_grid import open_run
 from tests.coordinator.node.setup.three_regions import (
     ALL_OWNERS,

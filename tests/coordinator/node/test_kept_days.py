@@ -10,7 +10,7 @@ import pytest
 from benchmarks.week.commands import edited
 from tests.coordinator.node.test_retention import DAY_S
 from tests.coordinator.node.two_towns import TwoTowns
-from tests.gridaccord.operation.gateway.test_after_upkeep import begin_day
+from tests.gridaccord.member.gateway.test_after_upkeep import begin_day
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.support.simulation import simulated

@@ -13,11 +13,11 @@ from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committe
 from coordinator.ledger.storage.keys import extend_ring, load_ring
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from gridaccord.audit.run_ledgers import read_ledger
 from gridaccord.cli.consortium import rotation
-from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.coordinator.node.test_cluster import pay
 from tests.gridaccord.backup.test_recovery import agree, lose_disk
-from tests.gridaccord.operation.gateway.city import MEMBERS, City, alerts, gas_mw, sleep_until
+from tests.gridaccord.member.gateway.city import MEMBERS, City, alerts, gas_mw, sleep_until
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import simulated

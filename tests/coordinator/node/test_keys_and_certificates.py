@@ -20,7 +20,7 @@ from coordinator.node.network.client import Client
 from coordinator.node.setup.certificates import renew_own
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup.test_authorities import succeeds
 from tests.gridaccord.support import gridaccord

@@ -22,7 +22,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.node import node
 from coordinator.node.services import queries
 from coordinator.node.setup.errors import CallFailed
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.gridaccord.pilot import MEMBERS, OWNERS, Pilot, succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import replace_in_this_process, serve, simulated

@@ -14,7 +14,7 @@ from coordinator.node.cross_chain.seats import epoch_without_seat, has_caught_up
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import ChainSettings, Home
 from coordinator.node.setup.members import MEMBER, Member, write_settings
-from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.audit.run_ledgers import chain_file
 from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import Chain

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.coordinator.node.consortium_harness import durable_state
-from tests.gridaccord.operation.gateway.town import write_files
+from tests.gridaccord.member.gateway.town import write_files
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import Program, launch

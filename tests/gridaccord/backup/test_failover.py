@@ -23,12 +23,12 @@ import pytest
 from benchmarks.host_cluster import ROOT
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.formats.records import ACCOUNT, ESCROW, Account, Escrow
+from gridaccord.audit.run_ledgers import open_view
 from gridaccord.backup.losses import settled_micro
-from gridaccord.ledgers.run_ledgers import open_view
 from tests.coordinator.node.consortium_harness import durable_state
 from tests.coordinator.node.setup.test_founding_hosts import cluster  # noqa: F401
 from tests.gridaccord.backup.test_mirror import rows
-from tests.gridaccord.operation.gateway.city import MEMBERS, give_own_folder, write_regions
+from tests.gridaccord.member.gateway.city import MEMBERS, give_own_folder, write_regions
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.programs import needs

@@ -14,7 +14,7 @@ from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import terms_folder
 from coordinator.node.setup.modules import MODULES
-from gridaccord.billing.invoices.ledger import ELSEWHERE
+from gridaccord.retail.invoices.ledger import ELSEWHERE
 from tests.coordinator.node.setup.three_regions import OWNERS, Founding
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

@@ -22,7 +22,7 @@ from coordinator.node.setup.mirror_files import is_copied
 from gridaccord.web import operators
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup.test_company_authority import Company, endorsed, signed
-from tests.gridaccord.operation.gateway.city import MEMBERS, City, alerts, sleep_until
+from tests.gridaccord.member.gateway.city import MEMBERS, City, alerts, sleep_until
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

@@ -19,7 +19,7 @@ from coordinator.node.setup.succession import sign_notice
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup.test_company_authority import Company, endorsed
 from tests.gridaccord.backup.test_mirror import ADDRESS, call, city, mirror_alerts, page, readiness  # noqa: F401
-from tests.gridaccord.operation.gateway.city import gas_mw, sleep_until
+from tests.gridaccord.member.gateway.city import gas_mw, sleep_until
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support import tokens

@@ -26,12 +26,12 @@ from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from examples.consortium import devices
+from gridaccord.audit.meter_keys import meter_secret
 from gridaccord.cli.consortium.serve import view_of
-from gridaccord.ledgers.meter_keys import meter_secret
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.docs.pages import blocks
 from tests.gridaccord.backup.test_folders import LEDGER, node, refused
-from tests.gridaccord.billing.invoices import test_corrections as invoices
+from tests.gridaccord.retail.invoices import test_corrections as invoices
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.support import tokens
 from tests.support.diagnostics import raised

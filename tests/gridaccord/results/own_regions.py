@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from gridaccord.ledgers.run_ledgers import complete_chains
+from gridaccord.audit.run_ledgers import complete_chains
 from gridaccord.verification.market import MarketChecks
 from tests.support.run_records import read_run, table_rows
 

@@ -13,7 +13,7 @@ from coordinator.interval.statements.shipments import Cargo
 from coordinator.interval.statements.topics import ALONE
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.joint_optimum import joint_optimum
+from gridaccord.audit.joint_optimum import joint_optimum
 from gridaccord.report.bidding import bidding_lines
 from gridaccord.report.command import create_report, show
 from gridaccord.report.households import household_figures

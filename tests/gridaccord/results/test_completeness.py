@@ -11,8 +11,8 @@ import pytest
 from coordinator.interval.chain.region import Paid
 from coordinator.interval.chain.region.sealing import UNOPENED_EVENT
 from coordinator.ledger.formats.receipt import Event
-from gridaccord.ledgers.ledger_blocks import read_blocks
-from gridaccord.ledgers.run_ledgers import organizations
+from gridaccord.audit.ledger_blocks import read_blocks
+from gridaccord.audit.run_ledgers import organizations
 from gridaccord.verification import completeness
 from gridaccord.verification.ledgers import LedgerChecks, _stored
 from tests.gridaccord.support import gridaccord

@@ -11,8 +11,8 @@ from coordinator.ledger.formats.receipt import Event
 from coordinator.ledger.storage import snapshot
 from coordinator.ledger.storage.database import SNAPSHOT_VIEW, open_database, transaction
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers import settled_bills
-from gridaccord.ledgers.run_ledgers import LEDGER, complete_chains, stored_view
+from gridaccord.audit import settled_bills
+from gridaccord.audit.run_ledgers import LEDGER, complete_chains, stored_view
 from gridaccord.report.command import create_report
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.programs import needs

@@ -14,7 +14,7 @@ import pyarrow as pa
 import pytest
 from hypothesis import given
 
-from gridaccord.ledgers.errors import RunError
+from gridaccord.audit.errors import RunError
 from gridaccord.results.overview import production_totals
 from gridaccord.results.tables import FOLDER, PROOFS, TABLES, read_tables
 from gridaccord.results.whole_grid import join

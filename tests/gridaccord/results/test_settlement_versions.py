@@ -6,8 +6,8 @@ import pytest
 
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.market.offers import MICRO
+from gridaccord.audit.run_ledgers import reading, stored_view
 from gridaccord.cli.accounts.bills import _rows, _show
-from gridaccord.ledgers.run_ledgers import reading, stored_view
 from gridaccord.report.settlements import settlement_figures
 from gridaccord.results.tables import FIGURE_VALUES, SETTLEMENTS
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal

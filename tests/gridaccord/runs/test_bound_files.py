@@ -9,7 +9,7 @@ import gridaccord as ga
 from coordinator.ledger.machine.file_digests import FILE, BoundFile, bound_digests
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.setup.bound_files import FileChanged, file_digest
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from gridaccord.runs import driver
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.gridaccord.runs.support import scenario_file

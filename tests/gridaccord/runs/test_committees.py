@@ -25,7 +25,7 @@ from coordinator.node.services.member_alerts import dispute_alerts
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
-from gridaccord.ledgers.run_ledgers import copies_of_chains
+from gridaccord.audit.run_ledgers import copies_of_chains
 from gridaccord.results.region_history import read_region_history
 from gridaccord.results.run_grid import open_run
 from gridaccord.runs.committees import Committees

@@ -7,7 +7,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from tests.gridaccord.operation.test_openadr import SECRET, serving, write_clients
+from tests.gridaccord.member.test_openadr import SECRET, serving, write_clients
 from tests.gridaccord.support import hour
 from tests.support.diagnostics import raised
 from tests.support.feeders import feeder_case, sunny_lane

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.verification.market import MarketChecks

@@ -9,7 +9,7 @@ import pytest
 
 import gridaccord as ga
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from gridaccord.ledgers.ledger_blocks import read_blocks
+from gridaccord.audit.ledger_blocks import read_blocks
 from gridaccord.results.run_grid import open_run
 from tests.gridaccord.runs.support import METERS, events, of_kind, scenario_file
 from tests.gridaccord.support import gridaccord

@@ -13,8 +13,8 @@ import pytest
 import gridaccord as ga
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.state import Machine
-from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.market_audit import member_proof
+from gridaccord.audit.errors import RunError
+from gridaccord.audit.market_audit import member_proof
 from gridaccord.report.command import create_report
 from gridaccord.runs import consortium, prepare
 from gridaccord.runs import workers as module

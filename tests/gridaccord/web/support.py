@@ -21,8 +21,8 @@ from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store
 from coordinator.node.parties.requests import sign_request
 from gridaccord.cli.web import opened_server
-from gridaccord.operation.gateway.store import STORE_FILE
-from gridaccord.operation.gateway.store import Store as GatewayStore
+from gridaccord.member.gateway.store import STORE_FILE
+from gridaccord.member.gateway.store import Store as GatewayStore
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.contracts.economy_support import MODULES, Region, hour
 from tests.coordinator.interval.interval_chain import IntervalChain

@@ -15,7 +15,7 @@ from coordinator.ledger.proofs.trusted import TrustedCheckpoint
 from coordinator.node.parties.excerpts import join_pages, make_page
 from coordinator.node.parties.folder import open_party
 from coordinator.node.parties.requests import Page
-from gridaccord.ledgers import verify
+from gridaccord.audit import verify
 from tests.coordinator.ledger.monitor import parse_checkpoint
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.support import Village, chain_in

@@ -21,10 +21,10 @@ from coordinator.extensions.retail.records import DAY_S, FOREVER_S
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import Device
 from coordinator.node.parties.requests import Page
-from gridaccord.billing.documents.links import signer_of
-from gridaccord.billing.invoices.ledger import InvoiceError, ledger_path, open_ledger
-from gridaccord.ledgers import verify
-from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.audit import verify
+from gridaccord.audit.run_ledgers import chain_file
+from gridaccord.retail.documents.links import signer_of
+from gridaccord.retail.invoices.ledger import InvoiceError, ledger_path, open_ledger
 from gridaccord.web import application, customers, holders
 from gridaccord.web.holders import Series
 from gridaccord.web.ledgers import Folder

@@ -13,9 +13,9 @@ from pathlib import Path
 import pypdfium2
 import pytest
 
-from gridaccord.billing.documents.links import code_of
-from gridaccord.ledgers import verify
-from tests.gridaccord.billing.invoices.priced import VIENNA, only_invoice, write_folder, write_tariff
+from gridaccord.audit import verify
+from gridaccord.retail.documents.links import code_of
+from tests.gridaccord.retail.invoices.priced import VIENNA, only_invoice, write_folder, write_tariff
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.street import link_on, page_of

@@ -12,8 +12,8 @@ import pytest
 from coordinator.extensions.retail.records import Day, Item
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.proofs.proof_file import Range
-from gridaccord.billing.documents.chart import HEIGHT, chart_of
-from gridaccord.ledgers import verify
+from gridaccord.audit import verify
+from gridaccord.retail.documents.chart import HEIGHT, chart_of
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.street import MARKUP, MONTH, ODD_ID, page_of
 

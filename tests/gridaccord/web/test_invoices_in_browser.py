@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from coordinator.extensions.contracts.templates import TEMPLATES
-from gridaccord.ledgers import verify
+from gridaccord.audit import verify
 from gridaccord.web import customers
-from tests.gridaccord.billing.invoices.priced import JANUARY, hours, only_invoice, table, write_folder
-from tests.gridaccord.billing.invoices.support import invoice
+from tests.gridaccord.retail.invoices.priced import JANUARY, hours, only_invoice, table, write_folder
+from tests.gridaccord.retail.invoices.support import invoice
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.street import MARKUP, MONTH, link_on, page_of

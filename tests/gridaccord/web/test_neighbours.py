@@ -17,18 +17,18 @@ from coordinator.extensions.contracts.templates import TEMPLATES
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.ledger.machine.agreements import Accepted, proposals
 from coordinator.settings.contract_file import ContractTerms
-from gridaccord.billing.invoices import ledger
-from gridaccord.billing.invoices.auditing import wrong_invoice
-from gridaccord.billing.readings import folders
+from gridaccord.audit import verify
+from gridaccord.audit.run_ledgers import chain_file
 from gridaccord.cli.accounts import contract
-from gridaccord.ledgers import verify
-from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.retail.invoices import ledger
+from gridaccord.retail.invoices.auditing import wrong_invoice
+from gridaccord.retail.meter_imports import folders
 from gridaccord.web.customers import OneReading, Readings
 from gridaccord.web.tariffs import FORMULAS
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.extensions.retail.town import START_S, Town, sale
 from tests.coordinator.ledger.support import seed_of
-from tests.gridaccord.billing.invoices.support import edit, invoice, totals
+from tests.gridaccord.retail.invoices.support import edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.support import MARKUP, serving
 from tests.gridaccord.web.test_invoices_in_browser import OPEN_ALL, words

@@ -16,7 +16,7 @@ import pytest
 from benchmarks.cluster import Cluster
 from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
-from gridaccord.ledgers import verify
+from gridaccord.audit import verify
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.web import blocks, customers
 from protos.gridaccord.v1 import ledger_pb2 as pb

@@ -19,7 +19,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.transaction import digest_of
 from coordinator.ledger.machine.genesis import Format2Genesis
-from gridaccord.ledgers import verify
+from gridaccord.audit import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import Chain
 

@@ -20,8 +20,8 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.transaction import sign_unique
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.storage.store import Store
+from gridaccord.audit import verify
 from gridaccord.cli.proofs.provable import KINDS, prove_from
-from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.extensions.treasury.support import EUR, stored, with_treasury
 from tests.coordinator.interval.test_interval_region import FIRST, state

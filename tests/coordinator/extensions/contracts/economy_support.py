@@ -23,7 +23,7 @@ from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import Step as OfferStep
-from gridaccord.ledgers.ledger_blocks import LedgerBlock
+from gridaccord.audit.ledger_blocks import LedgerBlock
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.contract_rules import settled_intervals
 from gridaccord.verification.economy import check_certificates, check_contracts, check_deliveries

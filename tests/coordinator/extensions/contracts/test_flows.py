@@ -12,13 +12,13 @@ from coordinator.extensions.contracts.terms import Contracts, Offset, Terms
 from coordinator.interval.statements.schedules import Bill, Flows, Metered
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.accounts import balance
-from gridaccord.billing.readings.own_meters import OwnMeters
-from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.audit.run_ledgers import chain_file
 from gridaccord.results.region_history import read_region_history
+from gridaccord.retail.meter_imports.own_meters import OwnMeters
 from gridaccord.verification.contract_rules import due_micro, settled_intervals
 from tests.coordinator.extensions.contracts.economy_support import Region, hour
-from tests.gridaccord.billing.readings import utility
-from tests.gridaccord.billing.readings.utility import START_S, Utility
+from tests.gridaccord.retail.meter_imports import utility
+from tests.gridaccord.retail.meter_imports.utility import START_S, Utility
 
 pytestmark = pytest.mark.slow
 AT_FOUR = (Offset(0, 4 * 3600 - START_S % 86_400),)

@@ -14,8 +14,8 @@ from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from coordinator.settings.contract_file import ContractTerms
+from gridaccord.audit.errors import RunError
 from gridaccord.cli.accounts.contract import _granted, _tried
-from gridaccord.ledgers.errors import RunError
 from gridaccord.report.contracts import contract_notices
 from tests.coordinator.extensions.contracts.economy_support import MODULES, Region, history_of, objections
 from tests.coordinator.extensions.day_ahead.test_positions import DAY, OWNERS, M, run, submitted

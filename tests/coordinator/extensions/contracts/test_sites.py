@@ -9,7 +9,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.sites import sites_section
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
-from gridaccord.operation.openadr.prices import price_per_mwh
+from gridaccord.member.openadr.prices import price_per_mwh
 from gridaccord.verification.contract_rules import settled_intervals
 from tests.coordinator.extensions.contracts.economy_support import Region, history_of
 from tests.coordinator.extensions.contracts.test_connections import connect

@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.operation.planning.forecast import Forecast
+from gridaccord.member.daily_plans.forecast import Forecast
 from tests.gridaccord.simulation.stages import two_areas
 
 

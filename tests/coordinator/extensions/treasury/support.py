@@ -8,7 +8,7 @@ from coordinator.extensions.treasury.bank import BANK_PAYMENT, BankPayment
 from coordinator.extensions.treasury.module import TREASURY
 from coordinator.ledger.machine.state import SIGNAL, Change, Machine
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers.run_ledgers import ChainFile, chain_file
+from gridaccord.audit.run_ledgers import ChainFile, chain_file
 from tests.coordinator.interval.interval_chain import QUORUM, IntervalChain
 
 EUR = 10**6

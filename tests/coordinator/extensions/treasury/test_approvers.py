@@ -45,7 +45,7 @@ from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committe
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change, Machine, Module
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.modules import MODULES
-from gridaccord.ledgers.orders import order_text
+from gridaccord.audit.orders import order_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.escrow.test_escrow_ledger import START, EscrowChain, Ledgers
 from tests.coordinator.extensions.contracts.economy_support import Region, hour

@@ -22,10 +22,10 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import Machine, Module
 from coordinator.ledger.machine.view import Context
 from coordinator.market.tree.layout import TOP
+from gridaccord.audit.errors import RunError
 from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.accounts.bank import _check_owed, _on_chain
 from gridaccord.cli.accounts.statement import Statement, read_statement
-from gridaccord.ledgers.errors import RunError
 from gridaccord.results.hub_history import HubHistory
 from gridaccord.verification.money import MoneyChecks
 from gridaccord_base.errors import ConfigurationError

@@ -18,8 +18,8 @@ from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
+from gridaccord.audit.ledger_blocks import LedgerBlock
 from gridaccord.cli.accounts.bills import _rows
-from gridaccord.ledgers.ledger_blocks import LedgerBlock
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.money import MoneyChecks
 from protos.gridaccord.v1 import ledger_pb2 as pb

@@ -20,7 +20,7 @@ from benchmarks.cluster import Cluster
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.formats.records import Account
-from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.audit.run_ledgers import chain_file
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, LIMIT, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.manifests import bills

@@ -11,7 +11,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from coordinator.ledger.machine import accounts
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import launch, simulated
 

@@ -18,7 +18,7 @@ from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET,
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import make_authority, make_revocations, read_identity
 from tests.coordinator.node.mishaps.story import MEMBERS, union_in
-from tests.gridaccord.operation.gateway.test_after_upkeep import skip_to
+from tests.gridaccord.member.gateway.test_after_upkeep import skip_to
 from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow

@@ -17,13 +17,13 @@ from coordinator.node.hosting.mirror_copy import MARKET_TRAFFIC
 from coordinator.node.parties.requests import Page, sign_request
 from coordinator.node.services import own_gateway
 from coordinator.node.setup.errors import CallFailed
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET
 from tests.coordinator.node.feeders.county import County, hour, offers_at
 from tests.coordinator.node.feeders.test_money import held
 from tests.gridaccord.backup.test_mirror import ADDRESS, city, mirror_alerts  # noqa: F401
-from tests.gridaccord.operation.gateway.city import gas_mw, sleep_until
+from tests.gridaccord.member.gateway.city import gas_mw, sleep_until
 from tests.gridaccord.pilot import succeed
 from tests.support.simulation import simulated
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.ledger.machine import accounts
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.coordinator.node.mishaps.story import EUR, MEMBERS
 from tests.coordinator.node.setup.test_founding_hosts import cluster  # noqa: F401
 from tests.gridaccord.backup.test_failover import MIRROR, NODE, OTHERS, RealHosts, SimulatedHosts, count_starts, until

@@ -14,7 +14,7 @@ from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine.registry import PENDING, committee
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.services.quorum_guard import lack_of_quorum, wanted_committee
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.gridaccord.support import gridaccord

@@ -15,7 +15,7 @@ from coordinator.node.setup.founding.outlines import read_outlines
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_files import read_terms
-from gridaccord.ledgers.run_ledgers import node_views
+from gridaccord.audit.run_ledgers import node_views
 from tests.coordinator.node.setup.test_founding import refusal
 from tests.coordinator.node.setup.three_regions import (
     ALL_SEATS,

@@ -7,9 +7,9 @@ from coordinator.interval.chain.hub_ties import first_tie_rules
 from coordinator.node.setup.founding import exchange
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.interval_settings import TieMeters
-from gridaccord.ledgers.run_ledgers import node_views
+from gridaccord.audit.run_ledgers import node_views
 from tests.coordinator.node.setup.three_regions import MEMBERS, Founding, start_ledgers
-from tests.gridaccord.operation.gateway.test_draft import EXAMPLE
+from tests.gridaccord.member.gateway.test_draft import EXAMPLE
 from tests.gridaccord.support import gridaccord
 
 LATER = {"opens": "2030-01-02T00:00:00+00:00"}

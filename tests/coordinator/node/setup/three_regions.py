@@ -19,7 +19,7 @@ from coordinator.ledger.machine.genesis import decode_genesis, machine_of
 from coordinator.ledger.storage.store import Store
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.node.setup.modules import MODULES
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.audit.run_ledgers import read_ledger
 from tests.gridaccord.support import gridaccord
 
 OWNERS = {"north": "alpha", "south": "beta", "west": "gamma"}

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 import gridaccord
-from gridaccord.billing.readings.folder_files import FolderFiles
-from gridaccord.billing.readings.naming import Naming, by_device, lasting_targets
 from gridaccord.inputs.meter_files.parts import total_of
 from gridaccord.inputs.meter_files.reader import read_meter_file
 from gridaccord.inputs.meter_files.series import MeterFormat, MeterSeries
+from gridaccord.retail.meter_imports.folder_files import FolderFiles
+from gridaccord.retail.meter_imports.naming import Naming, by_device, lasting_targets
 from topology.errors import GridError
 
 JUNE = datetime(2025, 6, 1, tzinfo=UTC)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.operation.gateway.adapters.adapter import DeviceError
-from gridaccord.operation.gateway.adapters.csv_file import CsvSettings
+from gridaccord.member.gateway.adapters.adapter import DeviceError
+from gridaccord.member.gateway.adapters.csv_file import CsvSettings
 
 FILES = Path(__file__).parent / "files"
 NOW_S = int(datetime.fromisoformat("2026-10-25T02:15:05Z").timestamp())

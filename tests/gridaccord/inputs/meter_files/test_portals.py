@@ -6,11 +6,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from gridaccord.billing.readings.folder_files import FolderFiles
-from gridaccord.billing.readings.naming import Naming, by_device
-from gridaccord.billing.readings.own_meters import MeterError
 from gridaccord.inputs.meter_files.formats import Formats
 from gridaccord.inputs.meter_files.series import MeterFormat
+from gridaccord.retail.meter_imports.folder_files import FolderFiles
+from gridaccord.retail.meter_imports.naming import Naming, by_device
+from gridaccord.retail.meter_imports.own_meters import MeterError
 from tests.gridaccord.inputs.meter_files.test_reader import NEM12, entry, hourly, nem12_day, read, rows, unix  # noqa: F401
 from topology.errors import GridError
 

@@ -3,7 +3,7 @@
 import pytest
 
 from gridaccord.inputs.series_files.forecast import read_forecast_w
-from gridaccord.operation.gateway.adapters.adapter import DeviceError
+from gridaccord.member.gateway.adapters.adapter import DeviceError
 from tests.gridaccord.inputs.meter_files.test_log import read as read_log  # noqa: F401
 from tests.gridaccord.inputs.meter_files.test_reader import read, unix  # noqa: F401
 from topology.errors import GridError

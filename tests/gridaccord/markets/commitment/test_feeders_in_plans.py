@@ -8,7 +8,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.feeder_books import feeder_with_account
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord.audit.run_ledgers import open_view
 from gridaccord.results.run_grid import open_run
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.scenario.market import market_of as scenario_market

@@ -18,7 +18,7 @@ from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_time
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
-from tests.gridaccord.operation.gateway import town as towns
+from tests.gridaccord.member.gateway import town as towns
 from topology.grid import UnitRules
 
 PEAKS = (0, 1, 1, 0, 1, 0, 0, 1, 1, 1, 0, 1, 0, 0)
