@@ -30,7 +30,7 @@ from coordinator.market.coupling.session import CouplingSession, Outcome, combin
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, StepTable, build_book
 from coordinator.market.tree.session import TreeSession
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.scenario import Scenario
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.grid import Branch, Bus, BusData, Case, CostRow, Ratings, ReactiveData, Resource, UnitData

@@ -25,8 +25,8 @@ from benchmarks.cases import Column, Row, print_table, progress
 from benchmarks.stages import is_met
 from benchmarks.studies import ONE_THREAD, PEERS
 from gridaccord import Study
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_stages import DayPlanner
 from topology.case_files import read_case
 from topology.grid import Case, CostRow, SeriesRow, UnitRules
 from topology.pypsa.writing import write_pypsa

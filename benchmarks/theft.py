@@ -31,8 +31,8 @@ from coordinator.interval.metering.grid_check import Blame, GridCheck, Misfit
 from coordinator.interval.metering.slow_meters import BusReadings, find_slow_meters
 from coordinator.interval.statements.topics import Interval
 from coordinator.interval.validator.dispatch import offered, scheduled
+from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import FloatArray

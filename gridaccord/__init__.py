@@ -8,7 +8,8 @@ strictness   the keys `strict` and `accept`, and the list of all codes
 refusals     the doubts that stop a command even without `strict`
 locking      locks a results folder for one process
 inputs/      reads meter files and time series, and makes variants of a case
-scenario/    turns a scenario file into a market
+scenario/    the keys of a scenario file, and the grid, offers and devices that they describe
+planning/    plans the stores and days of a scenario, and makes its market
 figures/     one set of tables, and one definition of each figure
 simulation/  the market in memory, with pricing rules and for learning agents
 audit/       reads the ledgers of runs and nodes, and verifies proof files

@@ -24,6 +24,9 @@ from coordinator.node.setup.errors import ServiceError
 from coordinator.scheduling.disclosure import RegionDay
 from coordinator.scheduling.stage import Say, quiet
 from gridaccord.audit.run_ledgers import LEDGER, PARTS
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.report.command import create_report, report_of_parts
 from gridaccord.results.tables import FOLDER
 from gridaccord.runs.driver import Run
@@ -32,9 +35,6 @@ from gridaccord.runs.prepare import PlannedRun, plan_run
 from gridaccord.runs.run_folder import RUNNING, RunFolder
 from gridaccord.runs.seams import parts_of
 from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import HeldCase, Scenario
 from gridaccord.studies import resuming
 from gridaccord.studies.parts.inputs import sent_case

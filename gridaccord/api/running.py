@@ -21,9 +21,9 @@ from coordinator.runtime import runtime
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
 from gridaccord.audit.errors import RunError
 from gridaccord.locking import locked_folder
+from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.results.tables import FOLDER
 from gridaccord.scenario.scenario import FaultKind, Scenario, check_kills, first_organizations
-from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.terminal import show_diagnostics
 from gridaccord_base.combinations import Option

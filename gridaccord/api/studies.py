@@ -20,12 +20,12 @@ from coordinator.market.tree.layout import Tree
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.sources import case_of, graph_source
+from gridaccord.planning.market import MOST_UNDATED_HOURS, stores_of
+from gridaccord.planning.market_checks import store_aliases
+from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.market import MOST_UNDATED_HOURS, stores_of
-from gridaccord.scenario.market_checks import store_aliases
 from gridaccord.scenario.packing import plain
 from gridaccord.scenario.scenario import PACE_KEYS, STORE_KEYS, HeldCase, Scenario, resolved_paths
-from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
 from gridaccord.simulation.result import StudyInput, StudyResult, finished

@@ -27,8 +27,8 @@ from gridaccord.member.daily_plans.day import Request, Result
 from gridaccord.member.daily_plans.feeder_planner import planner_of
 from gridaccord.member.daily_plans.forecast import Forecast, read_priced_case
 from gridaccord.member.daily_plans.planner import Planner
+from gridaccord.planning.schedules.planning import PlanCost
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics

@@ -77,8 +77,8 @@ def study(
         raise typer.BadParameter(_NEED_BENEFIT)
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
+    from gridaccord.planning.stated_rules import keeping_rules
     from gridaccord.report.totals import total_texts
-    from gridaccord.scenario.stated_rules import keeping_rules
     from gridaccord.simulation.security.verdict import security_lines
     from gridaccord.studies.parts.inputs import Inputs, SentScenario
     from gridaccord.studies.parts.jobs import run_study

@@ -20,6 +20,7 @@ from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import ROOM
 from gridaccord.figures.estimates import stored_value_warnings
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
 from gridaccord.results.collect import RunRecord, complete_manifest
@@ -43,7 +44,6 @@ from gridaccord.runs.codes import COMMUNITY_REMAINDER, REPORT_OF_KEPT_DAYS, VALI
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.commitment import NOTABLE_UPLIFT_MICRO

@@ -23,14 +23,14 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.scheduling.disclosure import RegionDay
+from gridaccord.planning.market import Choices, ScenarioMarket, market_of
+from gridaccord.planning.market_stages import as_sold, forecast_and_actual
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
 from gridaccord.runs.day_ahead import as_planned
 from gridaccord.runs.grid_changes import with_faults
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.run_market import stored_case, stored_choices, stored_market
-from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
-from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from gridaccord_base.errors import GridAccordError

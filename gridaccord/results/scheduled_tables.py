@@ -24,6 +24,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import electric_shares
 from gridaccord.figures.definitions import all_figures
 from gridaccord.figures.tables import Resources, Tables
+from gridaccord.planning.storage_plans.inventory import Inventory
 from gridaccord.results.economy_rows import switching
 from gridaccord.results.production import (
     Costs,
@@ -40,7 +41,6 @@ from gridaccord.results.tables import PRODUCTION_FIGURES, Row
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.run_market import stored_choices
 from gridaccord.scenario.forecast import expected_prices
-from gridaccord.scenario.look_ahead.inventory import Inventory
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.operation import tables_of_offers
 from topology.arrays import BoolArray, FloatArray

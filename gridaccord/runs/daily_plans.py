@@ -17,13 +17,13 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.node.setup.pauses import return_free_pages
 from coordinator.runtime import runtime
 from coordinator.scheduling.stage import Say, quiet
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.new_plans import days_with_outages
+from gridaccord.planning.schedules.planning import DayPlans, PlanCost, PlannedDay, plan_warnings
 from gridaccord.runs.day_ahead import check_sizes, plans_on_chains, store_plans, stored_plans
 from gridaccord.runs.events import Events
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, store_diagnostics
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlanCost, PlannedDay, plan_warnings
-from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.new_plans import days_with_outages
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 

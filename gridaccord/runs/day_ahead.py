@@ -16,13 +16,13 @@ from coordinator.scheduling.disclosure import Turn
 from coordinator.scheduling.pricing.sharing import planned_uplift_micro
 from coordinator.scheduling.stage import Planned, Say, quiet
 from coordinator.scheduling.whole_day import Stage
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.new_plans import days_with_outages
+from gridaccord.planning.schedules.planning import PlannedDay, plans_for_chains
+from gridaccord.planning.schedules.tie_losses import sold_losses_by_owner
 from gridaccord.runs.feeder_results import results_on_chains
 from gridaccord.runs.real_time import stored_real_time
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.day_ahead.planning import PlannedDay, plans_for_chains
-from gridaccord.scenario.day_ahead.tie_losses import sold_losses_by_owner
-from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.new_plans import days_with_outages
 from gridaccord_base.errors import ConfigurationError
 from topology.bidding_feeders import BiddingFeeder
 

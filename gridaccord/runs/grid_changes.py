@@ -9,10 +9,10 @@ from itertools import compress, groupby
 
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits, ReactiveChange
 from coordinator.interval.validator.changed_grid import lines_of
+from gridaccord.planning.market_model import ScenarioMarket
+from gridaccord.planning.schedules.outages import with_outages
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.horizon import switches_between_regions
-from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import OUTAGES, Fault, FaultKind
 from topology.ac.feeder_switching import branches_of, buses_behind_heads
 from topology.ac.feeders import market_network, with_reactive_of

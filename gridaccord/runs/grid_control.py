@@ -15,11 +15,11 @@ from actors.fleet.roles import Role
 from actors.regions.region_gateway import Intention, RealPower
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.sites import injection_at_buses
+from gridaccord.planning.market_model import ScenarioMarket
 from gridaccord.runs.congested_balance import FreeUnit, avoid_overloads
 from gridaccord.runs.events import Events
 from gridaccord.runs.merit_order import Areas, Injector, Link, balance
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Fault, FaultKind
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion

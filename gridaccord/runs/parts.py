@@ -13,14 +13,14 @@ import numpy as np
 
 from actors.fleet.plan import Handover, PlannedStore
 from actors.fleet.resources import Resources
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.market_model import Expectation
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.storage_plans.inventory import Inventory
 from gridaccord.runs.driver import Run
 from gridaccord.runs.prepare import PlannedRun, set_up, store_inputs
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, store_diagnostics
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.look_ahead.inventory import Inventory
-from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.market_model import Expectation
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 

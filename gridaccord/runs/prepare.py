@@ -19,6 +19,9 @@ from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.consortium import initial_contract_warnings
 from coordinator.node.setup.home import RUN_FACTS
 from coordinator.scheduling.stage import Say, quiet
+from gridaccord.planning.market import ScenarioMarket, market_of, stores_of
+from gridaccord.planning.market_model import GuessedPlans
+from gridaccord.planning.schedules.planning import PlannedDay, plan_warnings
 from gridaccord.refusals import IN_RUNS, refuse
 from gridaccord.runs.agreements import baseline_warnings, period_warnings
 from gridaccord.runs.committees import Committees
@@ -57,9 +60,6 @@ from gridaccord.runs.simulated import founding
 from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
-from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
-from gridaccord.scenario.market_model import GuessedPlans
 from gridaccord.scenario.scenario import FaultKind, Scenario
 from gridaccord.scenario.stores import Store
 from gridaccord.simulation.budget_planning import binding_budget_doubts

@@ -21,10 +21,10 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.scheduling.model import Unit
 from coordinator.scheduling.pricing.availability import Derate
 from coordinator.scheduling.stage import Say
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.runs.grid_changes import with_faults
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation

@@ -10,8 +10,8 @@ from actors.fleet.curves import Curves
 from actors.fleet.plan import FleetPlan, PlannedResource, Settled
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.simulation import Simulation
 from gridaccord_base.errors import ConfigurationError
 

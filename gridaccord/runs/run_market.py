@@ -5,8 +5,8 @@ from __future__ import annotations
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.ledger.storage.files import replace_file
+from gridaccord.planning.market import Choices, ScenarioMarket, market_of
 from gridaccord.runs.run_folder import CASE_FILES, RUNNING, RunFolder
-from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import pairwise
 
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.combinations import IN_ONE_PIECE, Option, check_combination
 from gridaccord_base.errors import ConfigurationError

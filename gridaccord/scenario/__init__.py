@@ -19,18 +19,5 @@ forecast       the prices that stores can expect
 store_sites    the stores that follow the look-ahead, and their limits as arrays
 case_plan      derives each region's devices and their offers from the case
 shares         the shares in the pick-up of lost power outside a plan, and their networks
-look_ahead/    plans all stores together, over a horizon of any length
-day_ahead/     the day-ahead stage of a case: its inputs, and its plans
-stated_rules   chooses the stages that keep a case's minimums, rules of commitment and reserves
 households     the offers and batteries of households with accounts of their own
-allotment      the offers with which units keep limits on CO2 and energy
-market_checks  refuses keys that do not fit the case, and warns of those without effect
-feeder_workers  feeders as the unit of parallel work
-upper_market   the market of the hub's regions, in which each bidding feeder is one resource
-market_model   a market as data: grid, regions, intervals, offers, and what stores expect
-market_stages  plans the days of a market, and relates its forecast to real time
-new_plans      plans the rest of a day again after an outage, in a market without positions
-feeder_plans   plans the stores of many feeders from their answers to prices
-store_time     moves the intervals to the time in which the stores of a PyPSA network fill and empty
-market         makes the market of a scenario
 """

@@ -8,10 +8,10 @@ from functools import partial
 from actors.fleet.minimums import with_block_as_step
 from actors.fleet.strategies import Briefing
 from coordinator.interval.statements.schedules import Curve
-from gridaccord.scenario.day_ahead.inputs import committed_units
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.schedules.inputs import committed_units
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import without_gaps
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.offers import OfferTables, OnDemand
 
 _PERIODS_AT_ONCE = 24

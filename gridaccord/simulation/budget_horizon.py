@@ -22,15 +22,15 @@ from coordinator.scheduling.programs.whole_period import (
     BudgetRow,
     PlacedUnit,
 )
-from gridaccord.scenario.allotment import Allotment, LastLevel, Outline, Shares
+from gridaccord.planning.allotment import Allotment, LastLevel, Outline, Shares
+from gridaccord.planning.market_model import ScenarioMarket
+from gridaccord.planning.schedules.inputs import committed_units, units_at_sites
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.schedules.stores import recorded_worth
+from gridaccord.planning.storage_plans.coarse import columns_of
+from gridaccord.planning.storage_plans.outlook import EXACT_COLUMNS, Optimum
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.inputs import committed_units, units_at_sites
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.day_ahead.stores import recorded_worth
 from gridaccord.scenario.horizon import gaps
-from gridaccord.scenario.look_ahead.coarse import columns_of
-from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS, Optimum
-from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.store_sites import first_energies_wh, store_limits
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import FloatArray, IntArray

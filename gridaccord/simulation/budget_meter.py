@@ -7,7 +7,7 @@ from copy import copy
 
 import numpy as np
 
-from gridaccord.scenario.market_model import ScenarioMarket
+from gridaccord.planning.market_model import ScenarioMarket
 from topology.arrays import FloatArray, IntArray
 from topology.budgets import Usage, use_per_mwh
 

@@ -17,16 +17,16 @@ import numpy as np
 from coordinator.market.errors import InfeasibleError
 from coordinator.scheduling.model import LARGE_GAP, gap_between
 from coordinator.scheduling.programs.whole_period import BudgetPlan
-from gridaccord.scenario.allotment import Allotment
+from gridaccord.planning.allotment import Allotment
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_model import Reshape, ScenarioMarket
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.bound import excess_cost
+from gridaccord.planning.schedules.inputs import committed_units
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.storage_plans.outlook import Optimum
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.codes import PLAN_GAP
-from gridaccord.scenario.day_ahead.bound import excess_cost
-from gridaccord.scenario.day_ahead.inputs import committed_units
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.look_ahead.outlook import Optimum
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_model import Reshape, ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.budget_horizon import BudgetHorizon, searched_program
 from gridaccord.simulation.cycles import Cycles, cheapest_cycles, cycles_of, with_cycles

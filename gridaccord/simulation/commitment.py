@@ -32,10 +32,10 @@ from coordinator.scheduling.pricing.result import Position
 from coordinator.scheduling.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
 from coordinator.scheduling.pricing.sharing import SoldLosses
 from coordinator.scheduling.pricing.sold_power import SoldPower
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.schedules.planning import Account, PlannedDay, plans_for_chains
+from gridaccord.planning.schedules.tie_losses import sold_losses_by_owner
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
-from gridaccord.scenario.day_ahead.tie_losses import sold_losses_by_owner
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation import codes
 from gridaccord.simulation.feeder_shares import FeederShares
 from gridaccord.simulation.shared_costs import transfers_within_grids

@@ -12,12 +12,12 @@ import numpy as np
 from actors.fleet.plan import MILLION
 from coordinator.scheduling.model import Worth
 from coordinator.scheduling.programs.look_ahead import LookAhead
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_model import Reshape, ScenarioMarket
+from gridaccord.planning.storage_plans.coarse import coarse_program, columns_of
+from gridaccord.planning.storage_plans.outlook import Optimum, most_columns
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.horizon import gaps
-from gridaccord.scenario.look_ahead.coarse import coarse_program, columns_of
-from gridaccord.scenario.look_ahead.outlook import Optimum, most_columns
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.store_sites import first_energies_wh, followers, store_limits
 from gridaccord.simulation.budget_horizon import BudgetHorizon, searched_program

@@ -22,9 +22,9 @@ from numpy.typing import ArrayLike, NDArray
 from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY
 from gridaccord.refusals import IN_MARKETS, refuse
 from gridaccord.scenario.cases import interval_at
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting

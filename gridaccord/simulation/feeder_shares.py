@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord_base.copies import SharedByCopies
 from topology.arrays import FloatArray, IntArray

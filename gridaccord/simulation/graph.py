@@ -17,7 +17,7 @@ from zipfile import BadZipFile, ZipFile
 import networkx as nx
 import pandas as pd
 
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.scenario import SEARCH_KEYS, SIZING_KEYS, Scenario
 from gridaccord_base.copies import SharedByCopies

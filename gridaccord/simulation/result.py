@@ -18,8 +18,8 @@ from coordinator.scheduling.stage import Say, quiet
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.figures.overview import regional_frame
 from gridaccord.figures.price_parts import seen_from_load
+from gridaccord.planning.market_stages import forecast_and_actual
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.market_stages import forecast_and_actual
 from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold

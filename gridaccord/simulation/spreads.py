@@ -16,7 +16,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
 from coordinator.scheduling.programs.look_ahead import Plan
 from coordinator.scheduling.programs.periods import Spreads
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import DirectClearing
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled

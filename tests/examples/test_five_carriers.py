@@ -10,8 +10,8 @@ import pytest
 
 from actors.fleet.errors import FleetError
 from actors.fleet.production import stored_price
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.scenario.stores import ChpPlant
 from gridaccord.studies.clearing.study import Settings, Study

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 import gridaccord as ga
-from gridaccord.scenario.day_ahead import planning
+from gridaccord.planning.schedules import planning
 from tests.docs import pictures
 from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
 from tests.examples.rts import flows_after_outages_mw, lines_of, optimum, read

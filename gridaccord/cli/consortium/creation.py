@@ -182,8 +182,8 @@ def _propose_tie_meters(terms: Consortium, sections: Mapping[str, Any], next_ste
 
 def _grid_diagnostics(case: Case, intervals: IntervalSettings, base: Path) -> list[Diagnostic]:
     """Return diagnostics about the grid's files, and about what they hold that the chains lack."""
-    from gridaccord.scenario.day_ahead.inputs import store_name
-    from gridaccord.scenario.market_checks import pricing_warnings
+    from gridaccord.planning.market_checks import pricing_warnings
+    from gridaccord.planning.schedules.inputs import store_name
 
     assert intervals.grid is not None, "the grid has been read"
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})

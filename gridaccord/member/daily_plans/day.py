@@ -45,18 +45,18 @@ from gridaccord.member.daily_plans.sites import PlanSites
 from gridaccord.member.daily_plans.states import FirstStates, Reports
 from gridaccord.member.daily_plans.terms import RegionTerms, Views
 from gridaccord.member.daily_plans.trade import expected_trades
-from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
-from gridaccord.scenario.day_ahead.holders import with_default_holders
-from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
-from gridaccord.scenario.day_ahead.joined_feeders import resources_with_rules
-from gridaccord.scenario.day_ahead.offered import with_strategies
-from gridaccord.scenario.day_ahead.planning import (
+from gridaccord.planning.schedules.holders import with_default_holders
+from gridaccord.planning.schedules.inputs import committed_units, with_true_times
+from gridaccord.planning.schedules.joined_feeders import resources_with_rules
+from gridaccord.planning.schedules.offered import with_strategies
+from gridaccord.planning.schedules.planning import (
     PlanCost,
     gap_warning,
     loss_price_warning,
     ramps_note,
 )
-from gridaccord.scenario.day_ahead.reserves import counted_for, shortfall
+from gridaccord.planning.schedules.reserves import counted_for, shortfall
+from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.grouping import grouped

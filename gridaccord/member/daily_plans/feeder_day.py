@@ -26,7 +26,7 @@ from gridaccord.member.daily_plans.day import DayInPlanning, Request
 from gridaccord.member.daily_plans.new_lines import AgreedLines
 from gridaccord.member.daily_plans.states import FirstStates
 from gridaccord.member.daily_plans.terms import RegionTerms, Views
-from gridaccord.scenario.day_ahead.reserves import named_holders, reserve_rows
+from gridaccord.planning.schedules.reserves import named_holders, reserve_rows
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of
 from topology.codes import UNUSED_RECORD

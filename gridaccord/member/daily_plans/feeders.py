@@ -20,7 +20,7 @@ from coordinator.interval.validator.region_party import RegionKnowledge
 from coordinator.market.offers import Offer
 from coordinator.scheduling.disclosure import RegionDay
 from coordinator.scheduling.reserves import Holder
-from gridaccord.scenario.day_ahead.reserves import counted_for, reserve_rows
+from gridaccord.planning.schedules.reserves import counted_for, reserve_rows
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder

@@ -21,17 +21,17 @@ from gridaccord.inputs.variants.co2_limit import check_emits
 from gridaccord.member.daily_plans.new_lines import AgreedLines
 from gridaccord.member.daily_plans.resampling import resampled
 from gridaccord.member.daily_plans.sites import PlanSites
+from gridaccord.planning.market_model import Planning, ScenarioMarket
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY, sites_of_case, store_name
+from gridaccord.planning.schedules.joined_feeders import with_unplanned_feeders
+from gridaccord.planning.schedules.look_ahead import hours_after, looking_ahead
+from gridaccord.planning.schedules.outages import with_outages
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.schedules.reserves import unbought_warnings
+from gridaccord.planning.schedules.stores import beginning_at, with_reachable_limits
 from gridaccord.scenario.case_plan import FleetParameters
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, run_intervals
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, sites_of_case, store_name
-from gridaccord.scenario.day_ahead.joined_feeders import with_unplanned_feeders
-from gridaccord.scenario.day_ahead.look_ahead import hours_after, looking_ahead
-from gridaccord.scenario.day_ahead.outages import with_outages
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.day_ahead.reserves import unbought_warnings
-from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_limits
-from gridaccord.scenario.market_model import Planning, ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.store_sites import StoreSite
 from gridaccord_base.diagnostics import Diagnostic

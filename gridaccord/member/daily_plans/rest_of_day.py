@@ -22,7 +22,7 @@ from gridaccord.member.daily_plans.course import Course
 from gridaccord.member.daily_plans.day import Begin, DayInPlanning, Request
 from gridaccord.member.daily_plans.states import FirstStates
 from gridaccord.member.daily_plans.terms import RegionTerms
-from gridaccord.scenario.day_ahead.stores import with_reachable_limits
+from gridaccord.planning.schedules.stores import with_reachable_limits
 from gridaccord.simulation.two_settlement.conflicts import kept_on, with_possible_units
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of

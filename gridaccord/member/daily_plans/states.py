@@ -13,7 +13,7 @@ from coordinator.scheduling.model import MILLION, Assets, State, Unit
 from gridaccord.member import codes
 from gridaccord.member.daily_plans.course import Course
 from gridaccord.member.daily_plans.forecast import Forecast
-from gridaccord.scenario.day_ahead.inputs import store_name
+from gridaccord.planning.schedules.inputs import store_name
 from gridaccord.scenario.stores import CaseStore
 from gridaccord_base.diagnostics import Diagnostic
 from topology.grid import StoreRow

@@ -15,7 +15,7 @@ from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.topics import Interval
 from coordinator.scheduling.model import DEFAULT_NODES, GAP_MAX, NODES_MAX, Effort
 from gridaccord.member.daily_plans.forecast import Forecast, read_priced_case
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File, Strict

@@ -14,7 +14,7 @@ from coordinator.scheduling.model import Assets
 from coordinator.scheduling.pricing.last_resort import missed_intervals
 from gridaccord.member.daily_plans.course import Course
 from gridaccord.member.daily_plans.forecast import RegionForecast
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY
 from gridaccord_base.errors import GridAccordError
 
 

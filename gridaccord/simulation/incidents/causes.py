@@ -13,7 +13,7 @@ import numpy as np
 
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import values_at_sites
-from gridaccord.scenario.day_ahead.inputs import store_name
+from gridaccord.planning.schedules.inputs import store_name
 from gridaccord.scenario.saved import saved_links_w
 from gridaccord.simulation.book import shed_w
 from gridaccord.simulation.incidents.facts import ROUNDING_W, Barrier, ClearedInterval, Roster

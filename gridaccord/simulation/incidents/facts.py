@@ -9,7 +9,7 @@ from actors.fleet.plan import PlannedStore
 from actors.fleet.roles import Identity
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MarketRules
-from gridaccord.scenario.allotment import Allotment
+from gridaccord.planning.allotment import Allotment
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord_base.copies import SharedByCopies

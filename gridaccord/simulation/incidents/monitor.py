@@ -11,10 +11,10 @@ from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import WITH_RESERVE
 from coordinator.scheduling.model import Assets
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.market_stages import outages_before
+from gridaccord.planning.schedules.outages import is_closed_switch
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.day_ahead.outages import is_closed_switch
-from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.market_stages import outages_before
 from gridaccord.simulation.incidents.causes import ALONE, SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
 from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind

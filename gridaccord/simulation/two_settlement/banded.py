@@ -13,7 +13,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.scheduling import unit_steps
 from coordinator.scheduling.bands import Band, within
 from coordinator.scheduling.model import Output, State, UnitPlan
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.simulation.two_settlement.operating import RunningUnit
 from gridaccord.simulation.two_settlement.schedules import Schedule
 

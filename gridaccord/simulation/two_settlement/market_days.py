@@ -32,13 +32,13 @@ from coordinator.scheduling.pricing.availability import Derate, derated_w
 from coordinator.scheduling.pricing.refinement import Focus, with_focus
 from coordinator.scheduling.stage import Say, quiet
 from coordinator.scheduling.turn import headed
+from gridaccord.planning.market_stages import DayPlanner, forecast_and_actual, outages_before
+from gridaccord.planning.schedules.actual import differs
+from gridaccord.planning.schedules.inputs import committed_units, region_days, unplanned_holders
+from gridaccord.planning.schedules.offered import with_marked_up_stores, with_strategies
+from gridaccord.planning.schedules.outages import has_returned, with_outages
+from gridaccord.planning.schedules.planning import PlannedDay, plan_warnings
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.actual import differs
-from gridaccord.scenario.day_ahead.inputs import committed_units, region_days, unplanned_holders
-from gridaccord.scenario.day_ahead.offered import with_marked_up_stores, with_strategies
-from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
-from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
-from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
 from gridaccord.scenario.shares import Responding
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import Dispatch

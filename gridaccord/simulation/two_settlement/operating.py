@@ -18,7 +18,7 @@ from coordinator.scheduling import unit_steps
 from coordinator.scheduling.bands import Band, within
 from coordinator.scheduling.costs import start_cost_micro
 from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Output, State, Unit, UnitPlan
-from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
+from gridaccord.planning.schedules.actual import RAMP_TOLERANCE_W
 from gridaccord.simulation.two_settlement.schedules import Schedule, Standby
 from topology.grid import UnitRules
 

@@ -20,11 +20,11 @@ from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Output, Unit
 from coordinator.scheduling.pricing.awards import awards_in
 from coordinator.scheduling.pricing.result import Priced
 from coordinator.scheduling.pricing.settlement import payments
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.schedules.actual import RAMP_TOLERANCE_W, ramp_tolerance_w
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W, ramp_tolerance_w
-from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.horizon import networks_of
-from gridaccord.scenario.market import ScenarioMarket
 
 _SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
 

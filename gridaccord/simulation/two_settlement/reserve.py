@@ -9,7 +9,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer
 from coordinator.scheduling.pricing.availability import Derate
 from coordinator.scheduling.pricing.awards import Award, awards_in, with_free_reserve
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.planning.schedules.planning import PlannedDay
 
 
 class HeldReserve:

@@ -14,8 +14,8 @@ from actors.fleet.bidders import Strategic, as_output
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
 from coordinator.scheduling.model import Output, Unit
-from gridaccord.scenario.day_ahead.inputs import committed_units
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.planning.schedules.inputs import committed_units
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.two_settlement.banded import BandedUnit, Room, UnitFacts
 from gridaccord.simulation.two_settlement.operating import is_fast_start

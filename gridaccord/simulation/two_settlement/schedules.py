@@ -12,8 +12,8 @@ from coordinator.scheduling.costs import cost_micro_per_h, start_cost_micro, swi
 from coordinator.scheduling.disclosure import disclosed_order
 from coordinator.scheduling.horizon import joined
 from coordinator.scheduling.model import MILLION, Output, State, Unit, UnitPlan
+from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.shares import Responding
 
 

@@ -22,11 +22,11 @@ from coordinator.market.offers import MICRO, build_book
 from coordinator.scheduling.model import SECONDS_PER_HOUR, Assets
 from coordinator.scheduling.programs.look_ahead import OUTAGE_DOUBT, LookAhead
 from coordinator.scheduling.programs.periods import Period, StoreLimits
-from gridaccord.scenario.day_ahead.planning import PlannedDay, loss_price_warning
-from gridaccord.scenario.day_ahead.stores import beginning_at
-from gridaccord.scenario.look_ahead.coarse import columns_of
-from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.planning.market import ScenarioMarket
+from gridaccord.planning.schedules.planning import PlannedDay, loss_price_warning
+from gridaccord.planning.schedules.stores import beginning_at
+from gridaccord.planning.storage_plans.coarse import columns_of
+from gridaccord.planning.storage_plans.targets import Trajectory, in_whole_watts, targets_of
 from gridaccord.scenario.store_sites import store_limits
 from gridaccord.simulation.two_settlement.expected_starts import Solved, with_likely_starts
 from gridaccord.simulation.two_settlement.schedules import Expected

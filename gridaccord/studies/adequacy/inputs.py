@@ -15,10 +15,10 @@ from pydantic import Field, JsonValue, model_validator
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.inputs.series_files.codes import SERIES_IN_OTHER_CURRENCY
 from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.planning.market import market_of
 from gridaccord.refusals import WITHOUT_PYPSAS_PLAN, refuse
 from gridaccord.scenario import codes as market_codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.scenario import SEARCH_KEYS, SIZING_KEYS, STORE_KEYS, Devices, Market, Scenario
 from gridaccord.simulation.cycles import with_closed_cycles

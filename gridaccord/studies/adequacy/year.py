@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, Row
 from gridaccord.scenario.horizon import switches_between_regions
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.studies.adequacy.draws import Failures
 from gridaccord.studies.adequacy.stores import Stores
 from topology.arrays import BoolArray, FloatArray

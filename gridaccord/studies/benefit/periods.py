@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pandas as pd
 
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.studies.benefit.appraisal import periods_per_year
 from gridaccord.studies.benefit.variants import Variant
 from gridaccord.studies.study_folder.overview import StoredStudy

@@ -13,8 +13,8 @@ import pandas as pd
 
 from actors.fleet.roles import Role
 from coordinator.market.sites import values_at_sites
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.market import market_of
 from gridaccord.simulation.result import line_columns
 from gridaccord.studies.benefit.variants import Variant
 from gridaccord.studies.study_folder.overview import StoredStudy

@@ -8,8 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from gridaccord.locking import locked_folder
+from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.benefit.appraisal import Costs
 from gridaccord.studies.benefit.result import Benefit, benefit_of

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from gridaccord.inputs.variants.keys import Change
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
+from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.scenario.scenario import STAGE_KEYS, Scenario
-from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.scenario.units import rules_for
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.refilling import with_first_energy_kept

@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 from coordinator.scheduling.check import broken_limits
 from coordinator.scheduling.costs import switches, switching_costs_micro
 from coordinator.scheduling.model import MILLION
+from gridaccord.planning.schedules.actual import broken_in_real_time
+from gridaccord.planning.schedules.inputs import store_name
+from gridaccord.planning.schedules.planning import DayPlans
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.actual import broken_in_real_time
-from gridaccord.scenario.day_ahead.inputs import store_name
-from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.simulation.commitment import Sold
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation

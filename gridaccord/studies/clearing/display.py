@@ -9,7 +9,7 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
-from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.planning.schedules.planning import PlanCost
 from gridaccord.screen import (
     Priority,
     Section,

@@ -13,8 +13,8 @@ from actors.fleet.roles import Identity, Role
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
 from coordinator.scheduling.stage import Say, quiet
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
-from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.saved import saved_injection_w, saved_links_w, saved_power_w
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.book import Book

@@ -15,8 +15,8 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, buil
 from coordinator.scheduling.model import DEFAULT_NODES
 from coordinator.scheduling.stage import Say, quiet
 from coordinator.settings.security import PriceReference
+from gridaccord.planning.market import relaxes_minimums
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
-from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions

@@ -8,8 +8,8 @@ from typing import Any, NotRequired, TypedDict
 
 from coordinator.market.errors import SolverError
 from coordinator.market.offers import MICRO
-from gridaccord.scenario.allotment import Allotment
-from gridaccord.scenario.day_ahead.bound import excess_cost
+from gridaccord.planning.allotment import Allotment
+from gridaccord.planning.schedules.bound import excess_cost
 from gridaccord.simulation.result import StudyResult
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.codes import CHEAPER_OPTIMUM

@@ -15,7 +15,7 @@ from typing import Any
 from pydantic import JsonValue
 
 from coordinator.market.tree.layout import Tree
-from gridaccord.scenario.market_model import Reshape
+from gridaccord.planning.market_model import Reshape
 from gridaccord.scenario.packing import packed
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.pricing import RULES, PricingRule, rule_name

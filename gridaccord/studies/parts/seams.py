@@ -9,7 +9,7 @@ from typing import TypedDict
 from actors.fleet.storage import UNITS_PER_WH
 from coordinator.scheduling.bands import state_after
 from coordinator.scheduling.model import State
-from gridaccord.scenario.day_ahead.handover import UnitStates, remembered
+from gridaccord.planning.schedules.handover import UnitStates, remembered
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.incidents.shortfall import rounding_wh
 from gridaccord.simulation.simulation import Simulation

@@ -11,12 +11,12 @@ from itertools import pairwise
 from uuid import uuid4
 
 from actors.fleet.storage import UNITS_PER_WH, stored_after
+from gridaccord.planning.allotment import Allotment
+from gridaccord.planning.market import ScenarioMarket, market_of
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.look_ahead import days_seen
+from gridaccord.planning.schedules.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
 from gridaccord.refusals import IN_MARKETS, refuse
-from gridaccord.scenario.allotment import Allotment
-from gridaccord.scenario.day_ahead.look_ahead import days_seen
-from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
-from gridaccord.scenario.market import ScenarioMarket, market_of
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.simulation.budget_planning import planned_period
 from gridaccord.simulation.cycles import NO_CYCLES, Cycles, with_cycles
 from gridaccord.simulation.offers import OfferTables

@@ -6,8 +6,8 @@ from collections.abc import Callable, Generator, Sequence
 from dataclasses import replace
 from typing import Any, NotRequired, Protocol, TypedDict
 
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_model import ScenarioMarket
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.cycles import with_cycles
 from gridaccord.simulation.kept_rules import UnitStates

@@ -8,7 +8,7 @@ from math import ceil, inf
 from typing import Any, NamedTuple
 
 from coordinator.settings.security import PENALTY_KEYS
-from gridaccord.scenario.market_checks import penalties_per_mwh
+from gridaccord.planning.market_checks import penalties_per_mwh
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights

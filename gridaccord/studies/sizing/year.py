@@ -21,7 +21,7 @@ import numpy as np
 
 from coordinator.market.offers import MICRO
 from coordinator.scheduling.programs.whole_period import Margins
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.simulation.budget_horizon import BudgetHorizon
 from gridaccord.studies import codes
 from gridaccord.studies.parts.inputs import SentScenario

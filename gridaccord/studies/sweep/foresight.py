@@ -25,7 +25,7 @@ from coordinator.market.offers import MICRO, MarketRules, StepKind, build_book, 
 from coordinator.scheduling.model import Worth
 from coordinator.scheduling.programs.look_ahead import LookAhead, Plan
 from coordinator.scheduling.programs.periods import Period
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.planning.market import ScenarioMarket
 from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import FloatArray
 from topology.regions import RegionCut

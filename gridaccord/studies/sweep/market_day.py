@@ -24,9 +24,9 @@ from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules, tabulate
 from coordinator.market.sites import electric_shares
 from gridaccord.figures.estimates import stored_value_warnings
+from gridaccord.planning.market_model import Reshape
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.horizon import networks_of
-from gridaccord.scenario.market_model import Reshape
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule

@@ -19,8 +19,8 @@ from coordinator.scheduling.model import CommitmentError
 from coordinator.scheduling.stage import Say, quiet
 from gridaccord.inputs.series_files.codes import SERIES_GAPS_FILLED
 from gridaccord.locking import locked_folder
+from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.scenario.scenario import SIZING_KEYS, Scenario
-from gridaccord.scenario.stated_rules import keeping_rules
 from gridaccord.simulation.pricing import nodal
 from gridaccord.studies.merging import merged
 from gridaccord.studies.parts.inputs import SentScenario, sent_case

@@ -14,7 +14,7 @@ import cloudpickle
 from actors.cluster.address import is_own_cluster
 from actors.cluster.sources import library_versions
 from coordinator.market.feeders.bid import FeederMarket
-from gridaccord.scenario.feeder_workers import ArgumentsOf, Workers, using_workers
+from gridaccord.planning.feeder_workers import ArgumentsOf, Workers, using_workers
 from gridaccord.studies.tasks.holders import Holder, Holders
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.task import check_libraries

@@ -9,7 +9,7 @@ from actors.fleet.plan import MILLION, Limits, Physics, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, gained, lowest_levels, stored_after, stored_and_spilled
 from actors.fleet.store_offers import USUAL_RULES, offer_from_target
 from coordinator.market.offers import check_offer
-from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
+from gridaccord.planning.storage_plans.targets import Trajectory, targets_of
 
 MWH = MILLION * UNITS_PER_WH
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from gridaccord.scenario.day_ahead.inputs import region_days
-from gridaccord.scenario.day_ahead.planning import planned_day
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
+from gridaccord.planning.schedules.inputs import region_days
+from gridaccord.planning.schedules.planning import planned_day
 from gridaccord.scenario.scenario import Devices, Scenario
 from topology.varying import varied_grid
 

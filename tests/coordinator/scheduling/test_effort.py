@@ -16,8 +16,8 @@ from coordinator.scheduling.model import Effort, Output, State, Unit
 from coordinator.scheduling.reserves import Reserves
 from coordinator.scheduling.whole_day import plan_day
 from gridaccord.api.studies import StudyWarning
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_stages import DayPlanner
 from tests.benchmarks.test_commitment import random_instance
 from tests.coordinator.scheduling.test_stage import EUR, MW, RULES, days, in_order, sessions
 from tests.gridaccord.support import gridaccord

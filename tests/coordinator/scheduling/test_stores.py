@@ -14,7 +14,7 @@ from coordinator.scheduling.pricing.certificate import check_region
 from coordinator.scheduling.pricing.result import with_positions
 from coordinator.scheduling.reserves import Reserves
 from coordinator.scheduling.whole_day import plan_day
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.coordinator.scheduling.markets import M, with_position
 from tests.gridaccord.simulation.stages import two_areas
 

@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.scheduling.pricing.certificate import check_region, check_terms
 from coordinator.scheduling.rehearsal import KnownGrid
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.verification.plans.grid import GridChecks
 from gridaccord.verification.verdict import Check

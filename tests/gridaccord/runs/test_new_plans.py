@@ -7,9 +7,9 @@ import pytest
 
 import gridaccord as ga
 from coordinator.scheduling.check import check_plan
+from gridaccord.planning.market import market_of as scenario_market
+from gridaccord.planning.new_plans import days_with_outages
 from gridaccord.runs.grid_changes import with_faults
-from gridaccord.scenario.market import market_of as scenario_market
-from gridaccord.scenario.new_plans import days_with_outages
 from gridaccord.simulation.two_settlement.schedules import schedules
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.simulation.stages import random_days

@@ -13,6 +13,7 @@ from actors.fleet.storage import UNITS_PER_WH
 from benchmarks.divided_run import BATTERY, write_scenario
 from coordinator.scheduling.stage import quiet
 from gridaccord.api import run_parts, running
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord.report.areas import area_of_feeders
 from gridaccord.report.command import create_report
 from gridaccord.report.figures import figures
@@ -20,7 +21,6 @@ from gridaccord.runs.parts import prepare_part, studied_parts
 from gridaccord.runs.prepare import plan_run
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.seams import parts_of
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.studies import resuming
 from gridaccord.studies.tasks.pool import TaskPool
 from gridaccord.verification.seams import check_seams

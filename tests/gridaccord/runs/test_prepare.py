@@ -14,9 +14,9 @@ import pytest
 from coordinator.ledger.formats.column import Column
 from coordinator.ledger.machine.readings import READING_LIMITS, ReadingRules, check_times
 from coordinator.node.setup.consortium import DeviceSettings
+from gridaccord.planning.market import market_of
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Cluster, Devices, Fault, FaultKind, Scenario
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import pglib, two_buses

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 
 PUMP = {"name": "h", "bus": "a", "power_mw": 20, "heat_capacity_mwh_per_k": 10, "heat_loss_mw_per_k": 1, "initial": 0}
 CAR = {"name": "v", "bus": "a", "power_mw": 1, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 7}

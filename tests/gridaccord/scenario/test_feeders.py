@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.support import ROOT, gridaccord, hour
 from tests.support.diagnostics import codes_of, raised
 from topology.csv_folder import write_csv_folder

@@ -6,9 +6,9 @@ import pytest
 
 from actors.fleet.production import unlimited_price
 from coordinator.extensions.contracts.terms import Terms
+from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.runs.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import ROOT

@@ -6,7 +6,7 @@ import pytest
 import gridaccord as ga
 from actors.fleet.roles import Identity, Role, registered_identities
 from coordinator.interval.chain.region_records import Resource
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 
 
 def test_each_resource_of_a_market_has_its_role_and_own_name():

@@ -14,7 +14,7 @@ from actors.fleet.plan import STORES, FleetPlan
 from actors.fleet.storage import check_store
 from coordinator.interval.statements.topics import Interval
 from gridaccord import Study
-from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import STORE_KEYS, Strategy, read_scenario
 from gridaccord.scenario.stores import Battery, HeatPump, OwnStore, Store, Vehicle
 from tests.gridaccord.support import ROOT

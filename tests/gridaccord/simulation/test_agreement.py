@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.simulation.setting import Setting
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import Study

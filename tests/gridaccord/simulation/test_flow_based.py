@@ -7,7 +7,7 @@ from scipy.optimize import linprog
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.markets.support.textbook_cases import folder_of, rows
 from tests.gridaccord.simulation.support import frames
 from tests.gridaccord.support import gridaccord

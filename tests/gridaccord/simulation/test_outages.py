@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.simulation.stages import series, two_areas
 from tests.gridaccord.simulation.test_two_stages import WIND, assert_columns, simulated
 

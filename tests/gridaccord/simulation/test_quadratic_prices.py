@@ -7,8 +7,8 @@ import pytest
 import gridaccord as ga
 from benchmarks.exact_dispatch import exact_dispatch
 from gridaccord.api.studies import StudyWarning
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_stages import DayPlanner
 from tests.gridaccord.simulation.stages import curved, series
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.studies.clearing.test_exact_optimum import random_case

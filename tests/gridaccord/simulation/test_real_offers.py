@@ -8,9 +8,9 @@ import pytest
 
 import gridaccord as ga
 from coordinator.scheduling.check import check_plan
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from tests.gridaccord.markets.support.markets import market_of

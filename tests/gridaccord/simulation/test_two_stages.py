@@ -8,8 +8,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_stages import forecast_and_actual
+from gridaccord.planning.market import market_of
+from gridaccord.planning.market_stages import forecast_and_actual
 from tests.gridaccord.simulation.stages import random_days, series, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.support import Markup
 

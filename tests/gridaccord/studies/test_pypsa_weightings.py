@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from topology.pypsa.reading import pypsa_library

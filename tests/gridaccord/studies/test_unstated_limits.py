@@ -5,7 +5,7 @@ import json
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import Choices, market_of
+from gridaccord.planning.market import Choices, market_of
 from gridaccord.studies.clearing.saved import check_saved_point
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

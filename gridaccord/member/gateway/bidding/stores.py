@@ -24,7 +24,7 @@ from gridaccord.audit.node_ledger import interval_at
 from gridaccord.member.gateway.bidding.keys import StoreSettings
 from gridaccord.member.gateway.bidding.market import DAY_S, Day, Market, is_usual, period_of
 from gridaccord.member.gateway.bidding.reports import Polled
-from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
+from gridaccord.planning.storage_plans.targets import Trajectory, targets_of
 from topology.grid import offering_site
 
 _RESOLUTION = 0.01

@@ -25,9 +25,9 @@ from coordinator.scheduling.rehearsal.feeder_limits import FeederNews
 from coordinator.scheduling.turn import MessageError
 from gridaccord import Study
 from gridaccord.cli.consortium.grid_file import ReactiveEntry
+from gridaccord.planning.market import ScenarioMarket, market_of
+from gridaccord.planning.schedules.look_ahead import looking_ahead
 from gridaccord.runs.day_ahead import make_plans
-from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
-from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.extensions.day_ahead.support import scenario_file
 from tests.gridaccord.markets.support.payers import triangle

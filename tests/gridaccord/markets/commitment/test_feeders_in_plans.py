@@ -9,10 +9,10 @@ from coordinator.interval.chain.region.charges import Reason, charged_intervals,
 from coordinator.interval.chain.region.feeder_books import feeder_with_account
 from coordinator.market.offers import MICRO
 from gridaccord.audit.run_ledgers import open_view
+from gridaccord.planning.market import market_of as scenario_market
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord.results.run_grid import open_run
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
-from gridaccord.scenario.market import market_of as scenario_market
-from gridaccord.scenario.market_stages import DayPlanner
 from tests.gridaccord.markets.support.feeder_days import town
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows
 from tests.gridaccord.markets.support.payers import unit

@@ -10,9 +10,9 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.scheduling.model import CommitmentError, Output
 from coordinator.scheduling.pricing.certificate import check_region
 from coordinator.scheduling.pricing.result import Bid
+from gridaccord.planning.market import market_of as scenario_market
+from gridaccord.planning.market_stages import DayPlanner
 from gridaccord.runs.day_ahead import plans_on_chains
-from gridaccord.scenario.market import market_of as scenario_market
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.grouping import grouped
 from tests.gridaccord.markets.commitment.test_feeders_in_plans import (
     figures_by_region,

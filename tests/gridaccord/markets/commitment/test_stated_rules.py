@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.stated_rules import keeping_rules
+from gridaccord.planning.stated_rules import keeping_rules
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows
 from tests.gridaccord.support import gridaccord
 from topology.csv_folder import write_csv_folder

@@ -14,8 +14,8 @@ import pandas as pd
 import pytest
 
 from gridaccord import Study
-from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
+from gridaccord.planning.schedules.inputs import committed_units, with_true_times
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from tests.gridaccord.member.gateway import town as towns

@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 from coordinator.scheduling.programs.look_ahead import LookAhead
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.markets.support import reported_figures as ways
 from tests.gridaccord.markets.support.changes import (
     CHANGES_OF_FORM,

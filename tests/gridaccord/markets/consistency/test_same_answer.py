@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from tests.gridaccord.markets.support import ways_in as ways
 from tests.gridaccord.markets.support.random_markets import central, random_market
 from tests.gridaccord.markets.support.same_answer import WATTS, assert_close, checked_answer

@@ -10,8 +10,8 @@ import ray
 import gridaccord as ga
 from coordinator.scheduling.programs.look_ahead import LookAhead
 from coordinator.scheduling.turn.search import Search
-from gridaccord.scenario import feeder_plans
-from gridaccord.scenario.look_ahead.feeder import FeederDay
+from gridaccord.planning import feeder_plans
+from gridaccord.planning.storage_plans.feeder import FeederDay
 from gridaccord.simulation.feeder_clearing import FeederClearing
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.studies.tasks.holders import Holders

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gridaccord.scenario import market as scenario_market
+from gridaccord.planning import market as scenario_market
 from tests.gridaccord.markets.support.markets import market_of, rows
 
 pytestmark = pytest.mark.filterwarnings("ignore")

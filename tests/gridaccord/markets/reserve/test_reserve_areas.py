@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from coordinator.scheduling.reserves import Reserves
-from gridaccord.scenario.day_ahead import inputs
+from gridaccord.planning.schedules import inputs
 from tests.gridaccord.markets.support.markets import market_of
 from tests.gridaccord.markets.support.shared_charges import AREAS, LINE, UNITS, paid, simulated, with_reserve
 

@@ -244,8 +244,8 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
 @pytest.mark.heavy
 def test_a_reservoir_keeps_its_water_for_peaks_that_daily_means_hide(monkeypatch):
     """Coal could serve each day's mean. The lake has just enough for the peaks of the last ten days."""
-    monkeypatch.setattr("gridaccord.scenario.look_ahead.outlook._COLUMNS", 0)
-    monkeypatch.setattr("gridaccord.scenario.look_ahead.outlook.EXACT_COLUMNS", 0)
+    monkeypatch.setattr("gridaccord.planning.storage_plans.outlook._COLUMNS", 0)
+    monkeypatch.setattr("gridaccord.planning.storage_plans.outlook.EXACT_COLUMNS", 0)
     demand_mw = [90] * 8 * 20 + [60, 60, 60, 60, 60, 60, 130, 60] * 10
     lake = {"max_mwh": 1000, "initial_mwh": 900, "charge_mw": 0, "discharge_mw": 50}
     result = served(one_bus({"coal": (100, 20)}, {"demand:x": demand_mw}, 180, **lake))

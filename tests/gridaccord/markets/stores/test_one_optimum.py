@@ -9,7 +9,7 @@ import pytest
 import gridaccord as ga
 from benchmarks.seasonal import seasonal_network
 from coordinator.scheduling.programs import look_ahead
-from gridaccord.scenario.look_ahead import outlook
+from gridaccord.planning.storage_plans import outlook
 from gridaccord.simulation import cycles
 from gridaccord.simulation.clearing import DirectClearing
 from tests.gridaccord.markets.support.markets import market_of, rows

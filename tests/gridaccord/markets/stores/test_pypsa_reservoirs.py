@@ -4,10 +4,10 @@ import pytest
 
 import gridaccord as ga
 from benchmarks.seasonal import seasonal_network
+from gridaccord.planning.storage_plans import outlook
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.run_market import stored_case
-from gridaccord.scenario.look_ahead import outlook
 from gridaccord.simulation import cycles
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.markets.support.pypsa_networks import cost_and_shed, town, with_dam, with_double_line

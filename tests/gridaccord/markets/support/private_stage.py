@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from coordinator.scheduling.whole_day import plan_as_consortium
-from gridaccord.scenario.day_ahead import planning
+from gridaccord.planning.schedules import planning
 
 
 def plan_privately(monkeypatch, version=10):

@@ -44,7 +44,7 @@ def test_a_run_has_both_prices_under_the_names_of_the_real_buses(tmp_path, keys)
 
 
 def run_on_old_terms(monkeypatch, market, folder):
-    for module in ("gridaccord.scenario.market", "coordinator.node.setup.interval_genesis"):
+    for module in ("gridaccord.planning.market", "coordinator.node.setup.interval_genesis"):
         monkeypatch.setattr(f"{module}.with_needed_sites", lambda case, _: case)
     return market.run(folder)
 

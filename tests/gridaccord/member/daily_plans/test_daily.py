@@ -14,8 +14,8 @@ from gridaccord.member.daily_plans.planner import Planner
 from gridaccord.member.gateway.day_planning import DayPlanning
 from gridaccord.member.gateway.plan import plan as described
 from gridaccord.member.gateway.settings import GatewaySettings
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord_base.settings import read_settings
 from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.member.daily_plans.support import (

@@ -32,7 +32,7 @@ from gridaccord.member.gateway.bidding import strategy
 from gridaccord.member.gateway.offering import Offering
 from gridaccord.member.gateway.settings import DeviceSettings
 from gridaccord.member.gateway.store import STORE_FILE, Store
-from gridaccord.scenario.day_ahead.planning import plans_for_chains
+from gridaccord.planning.schedules.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from tests.gridaccord.member.gateway.town import OPENS_S, Town, hourly, write_files

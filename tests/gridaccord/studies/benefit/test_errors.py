@@ -8,7 +8,7 @@ import gridaccord as ga
 from benchmarks.benefit import drawn, study_of, trial
 from benchmarks.plain_optimum import Storage, lowest_cost
 from gridaccord.api.examples import example_folder
-from gridaccord.scenario.look_ahead import outlook
+from gridaccord.planning.storage_plans import outlook
 from gridaccord.studies.study_folder.cost_errors import store_plan_warnings
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.studies.parts.support import TIMES, towns

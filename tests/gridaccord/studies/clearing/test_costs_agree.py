@@ -14,8 +14,8 @@ import pytest
 from scipy.optimize import linprog
 
 from coordinator.market.errors import OfferError
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.cases import interval_offers, market_intervals
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day

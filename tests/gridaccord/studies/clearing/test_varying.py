@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from gridaccord.scenario.market import market_of
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day

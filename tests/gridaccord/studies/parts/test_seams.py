@@ -8,7 +8,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from gridaccord.scenario.look_ahead import outlook
+from gridaccord.planning.storage_plans import outlook
 from gridaccord.studies.parts import jobs, worker
 from gridaccord.studies.sweep.sweeping import run_combination
 from gridaccord.studies.tasks.pool import TaskPool

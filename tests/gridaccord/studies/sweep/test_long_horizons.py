@@ -12,8 +12,8 @@ from actors.fleet.curves import Curves
 from coordinator.interval.chain.region_records import Resource as Placed
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
+from gridaccord.planning.market import market_of
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.scenario.stores import Battery, Vehicle
 from gridaccord.studies.sweep import foresight as module

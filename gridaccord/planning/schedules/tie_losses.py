@@ -13,7 +13,7 @@ from operator import add, sub
 
 from coordinator.scheduling.pricing.result import LossFlow, Terms
 from coordinator.scheduling.pricing.sharing import SoldLosses
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.planning.schedules.planning import PlannedDay
 from topology.bidding_feeders import BiddingFeeder
 from topology.dc import RESISTANCE_BITS, DcNetwork
 

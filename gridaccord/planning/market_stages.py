@@ -13,20 +13,20 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.scheduling.disclosure import Decided, RegionDay
 from coordinator.scheduling.model import LARGE_FROM, MILLION, USUAL_EFFORT, Effort, Worth
 from coordinator.scheduling.stage import Say, quiet
+from gridaccord.planning.market_model import NewerForecast, ScenarioMarket
+from gridaccord.planning.schedules import planning
+from gridaccord.planning.schedules.actual import in_parts, series_of
+from gridaccord.planning.schedules.inputs import (
+    committed_units,
+)
+from gridaccord.planning.schedules.look_ahead import days_seen, hours_after, looking_ahead
+from gridaccord.planning.schedules.offered import with_marked_up_stores, with_strategies
+from gridaccord.planning.schedules.outages import with_outages
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.storage_plans.outlook import MixedInterval
 from gridaccord.scenario.cases import (
     MarketInterval,
 )
-from gridaccord.scenario.day_ahead import planning
-from gridaccord.scenario.day_ahead.actual import in_parts, series_of
-from gridaccord.scenario.day_ahead.inputs import (
-    committed_units,
-)
-from gridaccord.scenario.day_ahead.look_ahead import days_seen, hours_after, looking_ahead
-from gridaccord.scenario.day_ahead.offered import with_marked_up_stores, with_strategies
-from gridaccord.scenario.day_ahead.outages import with_outages
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.look_ahead.outlook import MixedInterval
-from gridaccord.scenario.market_model import NewerForecast, ScenarioMarket
 from topology.arrays import FloatArray
 from topology.regions import RegionCut
 from topology.varying import Values, varied_grid

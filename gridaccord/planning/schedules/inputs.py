@@ -24,9 +24,7 @@ from coordinator.scheduling.model import (
     Store,
     Unit,
 )
-from gridaccord.scenario.case_plan import StoreSite, case_intervals
-from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
-from gridaccord.scenario.day_ahead.reserves import (
+from gridaccord.planning.schedules.reserves import (
     named_holders,
     paying_sites,
     region_reserves,
@@ -35,7 +33,9 @@ from gridaccord.scenario.day_ahead.reserves import (
     stand_in_holders,
     without_reserve,
 )
-from gridaccord.scenario.day_ahead.stores import record_of
+from gridaccord.planning.schedules.stores import record_of
+from gridaccord.scenario.case_plan import StoreSite, case_intervals
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
 from gridaccord.scenario.stores import CaseStore
 from gridaccord.scenario.units import within_limits
 from topology.grid import (

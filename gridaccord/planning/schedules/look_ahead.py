@@ -9,8 +9,8 @@ from math import ceil
 from coordinator.scheduling.disclosure import RegionDay
 from coordinator.scheduling.horizon import lasting_store, lasting_unit
 from coordinator.scheduling.model import INTERVALS_MAX, Worth
+from gridaccord.planning.schedules.inputs import days
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H
 from gridaccord_base.errors import ConfigurationError
 

@@ -24,10 +24,10 @@ from coordinator.scheduling.model import SECONDS_PER_HOUR, Worth
 from coordinator.scheduling.programs.clearings import PlannedClearing
 from coordinator.scheduling.programs.look_ahead import LookAhead, Plan
 from coordinator.scheduling.programs.periods import Period, Spreads, StoreLimits
-from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at, stage_cost
-from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
-from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
-from gridaccord.scenario.look_ahead.terminal import probed_values, steering_value
+from gridaccord.planning.storage_plans.bound import buy_first_energy, selling_at, stage_cost
+from gridaccord.planning.storage_plans.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
+from gridaccord.planning.storage_plans.targets import Trajectory, in_whole_watts, targets_of
+from gridaccord.planning.storage_plans.terminal import probed_values, steering_value
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import BoolArray, FloatArray
 from topology.units import W_PER_MW

@@ -24,13 +24,13 @@ from coordinator.scheduling.model import Store, Worth
 from coordinator.scheduling.programs.clearings import PlannedClearing
 from coordinator.scheduling.programs.look_ahead import OUTAGE_DOUBT, LookAhead
 from coordinator.scheduling.programs.periods import Period
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY
+from gridaccord.planning.schedules.planning import DayPlans
+from gridaccord.planning.schedules.stores import ending_at, energy_per_recorded, record_of, recorded_worth
+from gridaccord.planning.storage_plans.outlook import Excerpt, Guide, MixedInterval, Optimum, Outlook, SpreadsOf
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
-from gridaccord.scenario.day_ahead.planning import DayPlans
-from gridaccord.scenario.day_ahead.stores import ending_at, energy_per_recorded, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import gaps
-from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, MixedInterval, Optimum, Outlook, SpreadsOf
 from gridaccord.scenario.shares import Responding
 from gridaccord.scenario.store_sites import StoreSite, followers, store_limits
 from gridaccord_base.copies import SharedByCopies

@@ -50,12 +50,12 @@ from coordinator.scheduling.rehearsal import planned_outputs
 from coordinator.scheduling.stage import Planned, Say, quiet
 from coordinator.scheduling.turn import headed
 from coordinator.scheduling.whole_day import Stage, plan_day
+from gridaccord.planning.schedules.handover import UnitStates, remembered, taken_over
+from gridaccord.planning.schedules.inputs import days
+from gridaccord.planning.schedules.reserves import shortfall
+from gridaccord.planning.schedules.stores import with_reachable_limits
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.day_ahead.handover import UnitStates, remembered, taken_over
-from gridaccord.scenario.day_ahead.inputs import days
-from gridaccord.scenario.day_ahead.reserves import shortfall
-from gridaccord.scenario.day_ahead.stores import with_reachable_limits
 from gridaccord.scenario.shares import Responding
 from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Container
 from dataclasses import replace
 
-from gridaccord.scenario.day_ahead.inputs import committed_units, default_rules, unplanned_holders
-from gridaccord.scenario.day_ahead.outages import renewables
-from gridaccord.scenario.day_ahead.reserves import counted_for, named_holders, reserve_rows
+from gridaccord.planning.schedules.inputs import committed_units, default_rules, unplanned_holders
+from gridaccord.planning.schedules.outages import renewables
+from gridaccord.planning.schedules.reserves import counted_for, named_holders, reserve_rows
 from topology.grid import ELECTRICITY, LINK_LOSSES, RESERVE, Case, ReserveOffer
 
 _NOT_DISPATCHABLE = ("wind", "solar", "renewable", LINK_LOSSES)

@@ -13,10 +13,10 @@ from functools import partial
 from coordinator.scheduling.disclosure import Decision, RegionDay, Turn, disclosed_order
 from coordinator.scheduling.splice import continuing, spliced
 from coordinator.scheduling.stage import Say, quiet
-from gridaccord.scenario.day_ahead.outages import with_outages
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.market_model import ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.planning.market_model import ScenarioMarket
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.outages import with_outages
+from gridaccord.planning.schedules.planning import PlannedDay
 
 
 def days_with_outages(

@@ -15,8 +15,8 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.validator.dispatch import Offered, offered, scheduled
 from coordinator.market.feeders.bid import MOST_STEPS, FeederMarket, merged_steps
 from coordinator.market.offers import MarketRules, Offer
+from gridaccord.planning.feeder_workers import for_each_market, from_streets_up
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.feeder_workers import for_each_market, from_streets_up
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder, feeder_parts, upper_network
 from topology.dc import DcNetwork

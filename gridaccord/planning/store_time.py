@@ -15,9 +15,9 @@ from itertools import groupby
 
 import numpy as np
 
+from gridaccord.planning.market_model import ScenarioMarket
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.stores import Battery
 from gridaccord_base.errors import ConfigurationError

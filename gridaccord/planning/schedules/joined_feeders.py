@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from gridaccord.scenario.day_ahead.inputs import committed_units
-from gridaccord.scenario.day_ahead.reserves import named_holders, reserve_rows
+from gridaccord.planning.schedules.inputs import committed_units
+from gridaccord.planning.schedules.reserves import named_holders, reserve_rows
 from topology.bidding_feeders import BiddingFeeder
 from topology.grid import Case, load_name
 

@@ -20,15 +20,15 @@ from coordinator.scheduling.feeder_mix import HeadPrices, Mix, SketchedFeeder, m
 from coordinator.scheduling.model import Assets, Plan, Worth
 from coordinator.scheduling.outcome import checked_day
 from coordinator.scheduling.programs.feeder_answers import Answer
+from gridaccord.planning.feeder_workers import expect_feeders, for_each_feeder
+from gridaccord.planning.market_model import Expectation, ScenarioMarket
+from gridaccord.planning.market_stages import DayPlanner
+from gridaccord.planning.schedules.joined_feeders import with_parents
+from gridaccord.planning.storage_plans.feeder import FeederDay, FeederHorizon, lone_bus
+from gridaccord.planning.storage_plans.outlook import Excerpt, MixedInterval
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.day_ahead.joined_feeders import with_parents
-from gridaccord.scenario.feeder_workers import expect_feeders, for_each_feeder
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import networks_of
-from gridaccord.scenario.look_ahead.feeder import FeederDay, FeederHorizon, lone_bus
-from gridaccord.scenario.look_ahead.outlook import Excerpt, MixedInterval
-from gridaccord.scenario.market_model import Expectation, ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.store_sites import StoreSite
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder

@@ -16,9 +16,9 @@ from actors.fleet.plan import drawn
 from coordinator.scheduling.bands import slack_w
 from coordinator.scheduling.check import broken_limits
 from coordinator.scheduling.model import Unit, UnitPlan
+from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY, committed_units
+from gridaccord.planning.schedules.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
-from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, committed_units
-from gridaccord.scenario.day_ahead.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.scenario import ForecastErrors, Scenario
 from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError

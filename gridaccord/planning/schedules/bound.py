@@ -28,9 +28,9 @@ from coordinator.scheduling.programs.day_program import DayProgram
 from coordinator.scheduling.programs.true_grid import TrueGrid
 from coordinator.scheduling.storage import discharged_w, last_energies_wh
 from coordinator.scheduling.turn.search import SMALL_DAY_LOSS_SHARE
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
-from gridaccord.scenario.look_ahead.outlook import MixedInterval
+from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.schedules.store_outlook import StoreOutlook
+from gridaccord.planning.storage_plans.outlook import MixedInterval
 from topology.arrays import FloatArray
 
 _MOST_DAYS = 7

@@ -17,6 +17,28 @@ from actors.fleet.storage import check_store
 from coordinator.scheduling.model import Effort
 from coordinator.settings.security import monitoring_of
 from gridaccord.inputs.variants.co2_limit import check_emits, with_co2_limit
+from gridaccord.planning.feeder_plans import with_planned_feeder_stores
+from gridaccord.planning.market_checks import (
+    check_devices_fit,
+    check_heads_hold_only_copies,
+    check_keys,
+    checked_rules,
+    store_aliases,
+    warnings_about,
+)
+from gridaccord.planning.market_model import Planning
+from gridaccord.planning.market_model import ScenarioMarket as ScenarioMarket
+from gridaccord.planning.schedules.actual import in_real_time
+from gridaccord.planning.schedules.holders import with_default_holders
+from gridaccord.planning.schedules.inputs import committed_units
+from gridaccord.planning.schedules.joined_feeders import (
+    feeders_with_rules,
+    with_unplanned_feeders,
+)
+from gridaccord.planning.schedules.outages import with_closed_switches
+from gridaccord.planning.schedules.reserves import stand_in_holders
+from gridaccord.planning.schedules.stores import in_periods, with_spillway
+from gridaccord.planning.store_time import in_store_time, needs_store_time, with_case_times
 from gridaccord.scenario import codes
 from gridaccord.scenario.case_plan import (
     FleetParameters,
@@ -32,17 +54,6 @@ from gridaccord.scenario.cases import (
     with_load_profile,
 )
 from gridaccord.scenario.clock import Clock
-from gridaccord.scenario.day_ahead.actual import in_real_time
-from gridaccord.scenario.day_ahead.holders import with_default_holders
-from gridaccord.scenario.day_ahead.inputs import committed_units
-from gridaccord.scenario.day_ahead.joined_feeders import (
-    feeders_with_rules,
-    with_unplanned_feeders,
-)
-from gridaccord.scenario.day_ahead.outages import with_closed_switches
-from gridaccord.scenario.day_ahead.reserves import stand_in_holders
-from gridaccord.scenario.day_ahead.stores import in_periods, with_spillway
-from gridaccord.scenario.feeder_plans import with_planned_feeder_stores
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
@@ -54,16 +65,6 @@ from gridaccord.scenario.horizon import (
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
-from gridaccord.scenario.market_checks import (
-    check_devices_fit,
-    check_heads_hold_only_copies,
-    check_keys,
-    checked_rules,
-    store_aliases,
-    warnings_about,
-)
-from gridaccord.scenario.market_model import Planning
-from gridaccord.scenario.market_model import ScenarioMarket as ScenarioMarket
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
 from gridaccord.scenario.scenario import (
@@ -72,7 +73,6 @@ from gridaccord.scenario.scenario import (
     Scenario,
     owners_of,
 )
-from gridaccord.scenario.store_time import in_store_time, needs_store_time, with_case_times
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError

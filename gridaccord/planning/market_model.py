@@ -21,7 +21,21 @@ from coordinator.scheduling.model import USUAL_EFFORT, Effort
 from coordinator.scheduling.programs.look_ahead import Plan
 from coordinator.scheduling.programs.periods import Spreads
 from coordinator.scheduling.programs.shares import offered_ranges_w, stated_shares
-from gridaccord.scenario.allotment import Allotment
+from gridaccord.planning.allotment import Allotment
+from gridaccord.planning.market_checks import pricing_warnings
+from gridaccord.planning.schedules.handover import UnitStates
+from gridaccord.planning.schedules.inputs import (
+    days,
+    idle_offers,
+    region_days,
+    running_costs,
+    unrefined_offers,
+)
+from gridaccord.planning.schedules.planning import DayPlans, PlannedDay
+from gridaccord.planning.schedules.reserves import reserve_rows
+from gridaccord.planning.schedules.store_outlook import Excerpts, Levels, Powers, Revision, StoreOutlook, WaterValues
+from gridaccord.planning.storage_plans.outlook import Excerpt, Optimum
+from gridaccord.planning.upper_market import UpperMarket
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     StoreSite,
@@ -34,23 +48,10 @@ from gridaccord.scenario.cases import (
     SECONDS_PER_HOUR,
     MarketInterval,
 )
-from gridaccord.scenario.day_ahead.handover import UnitStates
-from gridaccord.scenario.day_ahead.inputs import (
-    days,
-    idle_offers,
-    region_days,
-    running_costs,
-    unrefined_offers,
-)
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.day_ahead.reserves import reserve_rows
-from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, Powers, Revision, StoreOutlook, WaterValues
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
     networks_of,
 )
-from gridaccord.scenario.look_ahead.outlook import Excerpt, Optimum
-from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.scenario import (
     Fault,
 )
@@ -63,7 +64,6 @@ from gridaccord.scenario.shares import (
     units_with_minimum,
 )
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs
-from gridaccord.scenario.upper_market import UpperMarket
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.grouping import grouped
 from topology.ac.feeders import market_network, with_reactive_of

@@ -18,10 +18,10 @@ from coordinator.scheduling.programs.feeder_answers import Answer, AnsweringProg
 from coordinator.scheduling.programs.feeder_sketch import Sketch
 from coordinator.scheduling.programs.look_ahead import LookAhead
 from coordinator.scheduling.programs.periods import Period, Spreads
+from gridaccord.planning.storage_plans.bound import buy_first_energy, selling_at
+from gridaccord.planning.storage_plans.outlook import Outlook
+from gridaccord.planning.storage_plans.targets import Trajectory, in_whole_watts, targets_of
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at
-from gridaccord.scenario.look_ahead.outlook import Outlook
-from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork

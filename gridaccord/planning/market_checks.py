@@ -11,6 +11,11 @@ from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.settings.security import security_options
 from gridaccord.inputs.variants.stores import free_energy_warnings
+from gridaccord.planning.schedules.inputs import (
+    committed_units,
+    stores_known_by_id,
+)
+from gridaccord.planning.schedules.reserves import unbought_warnings
 from gridaccord.scenario import codes
 from gridaccord.scenario.case_plan import (
     FleetParameters,
@@ -19,11 +24,6 @@ from gridaccord.scenario.cases import (
     MarketInterval,
     tied_inverters,
 )
-from gridaccord.scenario.day_ahead.inputs import (
-    committed_units,
-    stores_known_by_id,
-)
-from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.feeder_keys import tie_line_of
 from gridaccord.scenario.scenario import (
     DEFAULT_MIN_MARGIN,

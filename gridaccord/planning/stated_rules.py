@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from coordinator.interval.statements.schedules import STEPS_MAX
+from gridaccord.planning.schedules.inputs import committed_units
 from gridaccord.scenario.cases import is_committable
-from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.saved import keeps_saved
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.combinations import Option, refusals
