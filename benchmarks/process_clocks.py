@@ -120,7 +120,7 @@ def _status_mb(process: int, field: str, file: str = "status") -> float:
 
 def role_of(title: str) -> Role:
     """Return the role of a process below the runner, by its title."""
-    if "gridaccord.runs.audit_worker" in title:
+    if ".audit_worker" in title:
         return Role.AUDIT
     return next((role for heads, role in _ACTORS if title.startswith(heads)), Role.RAY)
 

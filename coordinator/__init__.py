@@ -6,7 +6,7 @@ runtime      the clock, randomness and threads of a real or simulated computer
 consensus/   agreement on the order of blocks, even if some validators are Byzantine
 ledger/      blocks, the state that follows from them, storage, proofs and audits
 market/      offers, clearing, and the coupling of regions
-scheduling/  the day-ahead stage: which units run, and what they may offer
+scheduling/  unit commitment, the plans of stores, and day-ahead prices
 escrow/      payments between chains: either all parts of a payment happen, or none
 interval/    one market interval, from offers to bills
 extensions/  optional ledger modules: the day-ahead stage, contracts, retail and the treasury

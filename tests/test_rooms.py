@@ -10,6 +10,7 @@ import ast
 import re
 import subprocess
 import sys
+from collections import Counter
 from functools import cache
 from itertools import groupby
 from pathlib import Path
@@ -22,6 +23,12 @@ ROOT = Path(__file__).resolve().parent.parent
 ENTRY = re.compile(r"^(\w+/?) {2,}\S", re.MULTILINE)
 STANDARD_LIBRARY = {"_asdict", "_exit", "_fields", "_field_defaults", "_make", "_replace", "_value2member_map_"}
 """Names of os, named tuples and enums that look private and are not."""
+SHARED_NAMES = {
+    "chain": "the transactions and the state with which a chain keeps the rules of the folder above",
+    "proofs": "audits of a ledger, and proofs of facts in it",
+    "retail": "the supply of customers, with their tariffs and invoices",
+    "tree": "regions in groups, under a tree of hubs",
+}
 
 INITS = [
     path
@@ -74,6 +81,22 @@ def test_imports_go_up_the_list(package: str) -> None:
                 f"{path.relative_to(ROOT)} imports {wrong}, which {package}/__init__.py lists below {entry}"
             )
         below.append(f"{package}/{entry.rstrip('/')}/")
+
+
+def test_folders_share_a_name_only_if_they_share_its_meaning() -> None:
+    names = Counter(Path(package).name for package in PACKAGES)
+    assert {name for name, count in names.items() if count > 1} == SHARED_NAMES.keys()
+
+
+def test_the_picture_of_the_source_has_the_folders_in_their_order() -> None:
+    page = (ROOT / "docs/explanation/architecture.md").read_text(encoding="utf-8")
+    drawn = re.findall(r"^ +(\w+/)", page.partition("## The source")[2], re.MULTILINE)
+    core, extensions, products = (
+        [entry for entry in entries(package) if entry.endswith("/")]
+        for package in ("coordinator", "coordinator/extensions", "gridaccord")
+    )
+    after = core.index("extensions/") + 1
+    assert drawn == [*core[:after], *extensions, *core[after:], *products]
 
 
 def own_names(kind: ast.ClassDef) -> set[str]:

@@ -50,8 +50,8 @@ BEYOND_CI = {
         benchmarks/test_idle_chain benchmarks/test_tiny_runs coordinator/node/byzantine/test_validators
         coordinator/node/network/test_attacks coordinator/node/network/test_failover
         coordinator/node/network/test_interface coordinator/node/network/test_refusals
-        coordinator/node/readings/test_kills coordinator/node/test_real_processes coordinator/extensions/treasury/test_live
-        coordinator/extensions/treasury/test_approvers_live
+        coordinator/node/readings/test_kills coordinator/node/test_real_processes
+        coordinator/extensions/treasury/test_live coordinator/extensions/treasury/test_approvers_live
         docs/test_walks examples/test_consortium examples/test_daily_plans examples/test_founding examples/test_gateway
         gridaccord/retail/invoices/test_live gridaccord/retail/meter_imports/test_live_node
         gridaccord/member/gateway/test_live_bidding gridaccord/runs/test_interruptions

@@ -1,4 +1,4 @@
-"""The day-ahead stage: regions decide which units run, before the market clears each interval.
+"""Schedules over many intervals: which units run, how stores fill and empty, and the prices of a whole day.
 
 Validators need only the modules before `programs`, and most of `pricing`. These load no solver.
 

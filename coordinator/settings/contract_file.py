@@ -12,7 +12,8 @@ contracts:
     pays: billed + withdrawn_wh * rate
     values: {rate: 0.09 EUR/kWh}
 
-`coordinator.extensions.contracts.terms` lists the facts that a formula can use. `gridaccord contract new` writes common contracts.
+`coordinator.extensions.contracts.terms` lists the facts that a formula can use. `gridaccord contract new`
+writes common contracts.
 """
 
 from __future__ import annotations

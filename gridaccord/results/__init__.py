@@ -1,4 +1,4 @@
-"""The results of a run as tables, computed from its ledgers. The run may be finished, interrupted or still going on.
+"""The results of a run or a node as tables, computed from its ledgers. Trading may be over, or still going on.
 
 whole_grid        the grid of all regions together
 run_grid          the ledgers of a run, together with its grid

@@ -1,4 +1,4 @@
-"""Scenario files, and the market that they describe: the case, its intervals, and the fleets.
+"""Scenario files, and the market that they describe: the case, its intervals, and the fleets. `planning` adds plans.
 
 codes          the codes of this package's diagnostics
 packing        turns the numbers and classes of a Python program into values of a scenario

@@ -1,4 +1,4 @@
-"""The verification of a run from its ledgers alone.
+"""The verification of a run or a node from its ledgers alone.
 
 verdict              the results of checks
 audits               audits of all ledgers, in several processes

@@ -1,6 +1,6 @@
 """Recomputes the prices of suspended markets by the documented rules, from a region's ledger and the hub's.
 
-Only the dispatch is repeated with the validators' code. `checks/market.py` compares it with a central optimum.
+Only the dispatch is repeated with the validators' code. `market.py` compares it with a central optimum.
 """
 
 from __future__ import annotations

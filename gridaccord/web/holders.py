@@ -1,7 +1,7 @@
 """Answers the holder of a link: a supplier's customer, or a third party with a customer's permission.
 
-`coordinator.extensions.retail.consent` decides which meter and period a holder may read. A third party gets readings only after
-the chain has recorded its request. Names, notes and pages of invoices come from the supplier's folder.
+`coordinator.extensions.retail.consent` decides which meter and period a holder may read. A third party gets readings
+only after the chain has recorded its request. Names, notes and pages of invoices come from the supplier's folder.
 """
 
 from __future__ import annotations

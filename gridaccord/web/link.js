@@ -8,7 +8,7 @@ const ownToken = () => location.hash.slice(1).toLowerCase();
 const LETTERS = "abcdefghijklmnopqrstuvwxyz234567";
 const tokenOf = (bytes) => [...bytes].map((byte) => byte.toString(2).padStart(8, "0")).join("").match(/.{5}/g).slice(0, 26).map((bits) => LETTERS[parseInt(bits, 2)]).join("");
 
-// A third party's link follows from the customer's link and the hash of the note, as in billing/documents/links.py.
+// A third party's link follows from the customer's link and the hash of the note, as in retail/documents/links.py.
 async function readerOf(noteHash) {
   const token = tokenOf(await Proof.digest(`gridaccord/reader/${ownToken()}/${hex(noteHash)}`));
   return { link: new URL(`shared#${token}`, location).href, publicKey: (await signerOfToken(token)).publicKey };

@@ -1,6 +1,6 @@
 """The ledger modules for intervals on the hub and on regions: they check statements and apply their consequences.
 
-These modules do not know the grids. The computations that need a grid are in `party/`.
+These modules do not know the grids. The computations that need a grid are in `validator/`.
 
 hub_state       tracks which step the current interval has reached on the hub
 hub_outages     the hub's records of tie-lines that are out of service

@@ -1,7 +1,7 @@
 """Decides on the hub whether excluded regions keep their day-ahead schedules, and reads their outages.
 
 A region keeps an exchange only while it has an entry `held/<region>`. The hub deletes that entry if the region lacks
-collateral, or if no result is found with its exchange. `party/fallback.py` computes the exchange itself.
+collateral, or if no result is found with its exchange. `validator/fallback.py` computes the exchange itself.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A region's record of the changes that its operator has announced for the grid.
 
-The chain does not know the grid, so it cannot judge a change. The validators do (`party/changed_grid.py`).
+The chain does not know the grid, so it cannot judge a change. The validators do (`validator/changed_grid.py`).
 
 Key            entry
 grid/<number>  Planned; kept while it can matter for a schedule or a first bill

@@ -3,7 +3,8 @@
 This follows the distributed signatures of EBICS. The organization's key only transports an order. The chain refuses a
 transaction that lacks approval, and queues its `Order` as a proposal (`agreements.py`). The approvers are participants,
 and `accept` that proposal. The organization then sends the transaction again, which uses up the approval. The payment
-thus stays an ordinary transaction, with its usual proof. `coordinator/extensions/treasury/judgements.py` lists the orders.
+thus stays an ordinary transaction, with its usual proof. `coordinator/extensions/treasury/judgements.py` lists the
+orders.
 
 Transaction  approvers        registers, changes or removes the signer's approvers
 Change       lost_approvers   a quorum approves such a change in place of approvers who have lost their keys

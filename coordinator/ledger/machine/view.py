@@ -135,7 +135,7 @@ class Context:
         return Context(self.view, self.block, Records(self.view, prefix), self.signer, self.parties, self.events)
 
     def emit(self, kind: str, payload: bytes) -> None:
-        """Add an event to the receipt. Anyone can prove the event to another chain (`verification/proofs.py`)."""
+        """Add an event to the receipt. Anyone can prove the event to another chain (`proofs/proofs.py`)."""
         if len(self.events) >= EVENTS_MAX or len(payload) > EVENT_PAYLOAD_MAX:
             limits = f"at most {EVENTS_MAX} events of {EVENT_PAYLOAD_MAX} bytes each"
             raise Rejected("too_long", f"event {kind} does not fit: a receipt can hold {limits}")

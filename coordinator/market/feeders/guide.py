@@ -1,7 +1,7 @@
 """Chooses the few points of a curve with losses or voltages, each of which takes several passes.
 
 The first points lie at the prices that the feeder's stores expect. Each point begins with the rows of its neighbour,
-and `feeder_chords` fills the gaps. No result is kept from an earlier interval, because a validator that has restarted
+and `chords` fills the gaps. No result is kept from an earlier interval, because a validator that has restarted
 must find the same curve.
 """
 

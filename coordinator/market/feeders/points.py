@@ -1,10 +1,10 @@
-"""The curve and the dispatch of any bidding feeder, from its linear program. `feeder_bid` calls this module.
+"""The curve and the dispatch of any bidding feeder, from its linear program. `bid` calls this module.
 
 A point is the optimum at one price at the head. It has its own rows for losses and voltages, so it is feasible in AC.
 The cost is convex, so the chord between two points is an offer step. Solving at the chord's price either finds a
 further point, or shows that the step is exact (Aneja and Nair, Management Science 25(1), 1979).
 
-With losses or voltages, `feeder_guide` chooses the points instead.
+With losses or voltages, `guide` chooses the points instead.
 """
 
 from __future__ import annotations

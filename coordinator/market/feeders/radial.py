@@ -2,7 +2,7 @@
 
 Each bus passes its merit order up to the next one. A line cuts that order at its limits: power beyond the limit of
 export costs the penalty more, and power that relieves the limit of import saves the penalty. The order at the head is
-the feeder's curve, and cutting it at an export gives the dispatch. `feeder_bid` calls this module.
+the feeder's curve, and cutting it at an export gives the dispatch. `bid` calls this module.
 """
 
 from __future__ import annotations

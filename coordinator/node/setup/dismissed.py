@@ -1,6 +1,6 @@
 """The notes in a node's folder about the organizations that a quorum has dismissed, or that this member wants out.
 
-A note alone changes nothing. `between/former_members.py` decides when it ends the organization's access.
+A note alone changes nothing. `cross_chain/former_members.py` decides when it ends the organization's access.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
-VERIFY = Path(recovering.__file__).parent.parent / "ledgers/verify.py"
+VERIFY = Path(recovering.__file__).parent.parent / "audit/verify.py"
 
 
 def lose_disk(home, backup):

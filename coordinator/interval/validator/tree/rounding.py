@@ -1,4 +1,4 @@
-"""Compares the messages of two validators in a tree, like `party.rounding` does without groups."""
+"""Compares the messages of two validators in a tree, like `validator.rounding` does without groups."""
 
 from __future__ import annotations
 

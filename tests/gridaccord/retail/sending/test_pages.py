@@ -67,9 +67,9 @@ def test_no_separator_makes_a_name_a_formula(january: Path, separator: str) -> N
 def test_the_languages_have_all_phrases() -> None:
     package = Path(gridaccord.__file__).parent
     files = [
-        package / "ledgers/verify.py",
-        *package.glob("billing/documents/*.*"),
-        *package.glob("billing/sending/*.py"),
+        package / "audit/verify.py",
+        *package.glob("retail/documents/*.*"),
+        *package.glob("retail/sending/*.py"),
     ]
     source = "".join(file.read_text("utf-8") for file in files)
     used = {phrase for _, phrase in re.findall(r"""(?:say|phrase|self)\((["'])(.+?)\1""", source)}
