@@ -28,7 +28,7 @@ How an interval begins and ends
     as many attempts as there are regions. A few extra attempts are allowed, because an attempt also fails if the hub's
     validators do not agree in time.
 
-    An excluded region clears its own market. `validator/fallback.py` decides how much the region then exports or imports.
+    An excluded region clears its own market. `validator/fallback.py` decides how much it then exports or imports.
     In the next interval, this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others.
     No region can delay payments by withholding its SCHEDULE statement. The hub then takes the region's debt from its
     collateral account, or pays its earnings into that account.

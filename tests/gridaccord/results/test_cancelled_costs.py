@@ -8,7 +8,7 @@ import gridaccord as ga
 from coordinator.market.offers import Step
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.markets.support.markets import market_of, rows
-from tests.gridaccord.results.test_verification import failures, tampered
+from tests.gridaccord.verification.test_verification import failures, tampered
 from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow

@@ -17,8 +17,8 @@ from tests.coordinator.interval.test_restarts import restart
 from tests.coordinator.interval.tree.support import OPENS_S, curves
 from tests.coordinator.ledger.support import VALIDATORS
 from tests.gridaccord.results.run_folders import RunMaker
-from tests.gridaccord.results.test_secure_run import failed
 from tests.gridaccord.support import gridaccord
+from tests.gridaccord.verification.test_secure_run import failed
 from tests.support.feeders import feeder_market, sunny_lane
 from tests.support.run_records import read_run
 from topology.ac.feeder_flow import ONE_PU, FeederFlow
