@@ -1,7 +1,7 @@
 """`gridaccord report`: the results of a run or a study on one HTML page that needs no network. The browser draws it.
 
 totals     the totals, as the command prints them
-limits     the limits that bind in a run, in the intact grid or after an outage
+limits     the table of the limits that bind, in the intact grid or after an outage, and its rows for a run
 lines      the figures of outages and losses
 faults     the faults of a run, with their intervals
 links      a link with losses as one link between real buses

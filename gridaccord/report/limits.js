@@ -1,16 +1,24 @@
-// What limits the market of a run: where, after which outage, when, and at what price.
+// What limits the market of a run or a study: where, after which outage, when, and at what price.
 
 const LIMITS_LISTED = 10;
 const withEnds = (name, ends) => (ends ? branchName({ branch: name, from_bus: ends[0], to_bus: ends[1] }) : name);
 
-function limitRow({ kind, name, ends, outage, outage_ends, hours: bindingH, shadow_price, intervals }) {
+function limitName({ kind, names, ends }) {
+  const named = new Intl.ListFormat("en-GB").format(names.map((name, at) => withEnds(name, ends[at])));
+  if (names.length > 1) return `${named} together`;
+  return kind && kind !== "line" ? `${kind}: ${named}` : named;
+}
+
+function limitRow(limit) {
+  const { outage, outage_ends, hours: bindingH, shadow_price, saving_per_mw, intervals, shares } = limit;
   const binds = labels.map(() => null);
-  for (const at of intervals) binds[at] = 1;
+  intervals.forEach((at, place) => { binds[at] = shares?.[place] ?? 1; });
   return [
-    kind === "line" ? withEnds(name, ends) : `${kind}: ${withEnds(name, ends)}`,
+    limitName(limit),
     outage ? withEnds(outage, outage_ends) : null,
     number(bindingH, bindingH % 1 ? 2 : 0),
     euros(shadow_price),
+    known(saving_per_mw) ? number(saving_per_mw) : null,
     intervalButton(intervals[0], labels[intervals[0]]),
     el("img", { class: "strip", alt: "times at the limit", src: pixels([binds], 0, 1) }),
   ];
@@ -28,11 +36,14 @@ function outageCosts() {
 function showBindingLimits() {
   const { count, dearest } = DATA.binding_limits;
   if (!count) return dropSection("binding");
-  const headings = ["line or limit", "after the outage of", "hours at the limit", `shadow price, ${PER_MWH}`, "first", spanText(0, labels.length - 1)];
-  const table = (limits) => filledGrid(headings, limits.map(limitRow), "ssnnst");
+  const headings = ["line or limit", "after the outage of", "hours at the limit", `shadow price, ${PER_MWH}`, `saving, ${CURRENCY}/MW`, "first", STUDY ? DATA.period : spanText(0, labels.length - 1)];
+  const together = STUDY
+    ? "The saving is that of one more MW, and lines that are named together each need that MW. A darker strip means more time at the limit."
+    : "Where limits bind together, more room at only one of them may save less.";
+  const table = (limits) => filledGrid(headings, limits.map(limitRow), "ssnnnst");
   const rest = dearest.slice(LIMITS_LISTED);
   put("binding-limits", table(dearest.slice(0, LIMITS_LISTED)),
     rest.length ? folded(`${plural(rest.length, "more limit")}${count > dearest.length ? `, of ${number(count)} in all` : ""}`, table(rest)) : [],
-    note("The shadow price is the mean of the hours at the limit. Where limits bind together, more room at only one of them may save less."),
-    DATA.outages.length ? outageCosts() : []);
+    note(`The shadow price is the mean of the hours at the limit. ${together}`),
+    DATA.outages?.length ? outageCosts() : []);
 }

@@ -1,8 +1,11 @@
-"""The limits that bind in a run, in the intact grid or after an outage. They come from four of its tables."""
+"""The limits that bind in a run, in the intact grid or after an outage. They come from four of its tables.
+
+The page of a study has the same table of limits, and fills it with the same rows.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
@@ -17,10 +20,39 @@ _MOST_ON_PAGE = 100
 _PRICE = "shadow_price_eur_per_mwh"
 
 
-class _Limit(NamedTuple):
-    kind: str
-    name: str
+class Limit(NamedTuple):
+    """A limit has several `names` if these lines are full together. A name may also say what kind of limit it is."""
+
+    kind: str | None
+    names: tuple[str, ...]
     outage: str | None = None
+
+
+class Binding(NamedTuple):
+    """The time at a limit. `intervals` has the numbers of the intervals in which it binds, or of the page's steps."""
+
+    limit: Limit
+    hours: float
+    shadow_price: float
+    """The mean of these hours."""
+    intervals: Sequence[int]
+    shares: Sequence[float] | None = None
+    """For each of these steps, the share of its time at the limit."""
+    saving_per_mw: float | None = None
+    """The saving of one more MW on each of the lines. It needs to be known which lines are full together."""
+
+
+def limit_table(bindings: Iterable[Binding], ends: Mapping[str, Sequence[str]], most: int) -> dict[str, object]:
+    """Return the number of limits, and the rows of the `most` dearest. `ends` has the buses of lines and links."""
+    ranked = sorted(bindings, key=lambda binding: -(binding.saving_per_mw or binding.hours * binding.shadow_price))
+    rows = []
+    for binding in ranked[:most]:
+        row = binding._asdict()
+        limit: Limit = row.pop("limit")
+        row["ends"] = [ends.get(name) if limit.kind in ("line", "link") else None for name in limit.names]
+        row["outage_ends"] = ends.get(limit.outage or "")
+        rows.append(limit._asdict() | row)
+    return {"count": len(ranked), "dearest": rows}
 
 
 def with_outages(lines: pa.Table, outages: pa.Table) -> pa.Table:
@@ -45,29 +77,15 @@ def _keys(table: pa.Table) -> pa.Array:
 
 
 def binding_limits(tables: Mapping[str, pa.Table], place: Mapping[datetime, int]) -> dict[str, object]:
-    """Return the number of limits that bind at some time, and those with the highest sum of shadow prices.
-
-    Each has its hours at the limit, its mean shadow price in these hours, and the numbers of the intervals.
-    """
+    """Return the `limit_table` of a run."""
     hours = {row["interval"]: row["duration_s"] / SECONDS_PER_HOUR for row in tables["intervals"].to_pylist()}
-    ends = branch_ends(tables)
-    found: list[dict[str, Any]] = []
+    bindings = []
     for limit, rows in grouped(pair for pair in _binding_rows(tables) if pair[1]["interval"] in place).items():
         starts = sorted({row["interval"] for row in rows})
         binding_h = sum(hours[start] for start in starts)
-        saving_per_mw = sum(abs(row[_PRICE]) * hours[row["interval"]] for row in rows)
-        found.append(
-            limit._asdict()
-            | {
-                "ends": ends.get(limit.name) if limit.kind in ("line", "link") else None,
-                "outage_ends": ends.get(limit.outage or ""),
-                "hours": binding_h,
-                "shadow_price": saving_per_mw / binding_h,
-                "intervals": [place[start] for start in starts],
-            }
-        )
-    found.sort(key=lambda one: -one["hours"] * one["shadow_price"])
-    return {"count": len(found), "dearest": found[:_MOST_ON_PAGE]}
+        shadow_price = sum(abs(row[_PRICE]) * hours[row["interval"]] for row in rows) / binding_h
+        bindings.append(Binding(limit, binding_h, shadow_price, [place[start] for start in starts]))
+    return limit_table(bindings, branch_ends(tables), _MOST_ON_PAGE)
 
 
 def branch_ends(tables: Mapping[str, pa.Table]) -> dict[str, list[str]]:
@@ -80,12 +98,12 @@ def branch_ends(tables: Mapping[str, pa.Table]) -> dict[str, list[str]]:
     return ends
 
 
-def _binding_rows(tables: Mapping[str, pa.Table]) -> Iterator[tuple[_Limit, Mapping[str, Any]]]:
+def _binding_rows(tables: Mapping[str, pa.Table]) -> Iterator[tuple[Limit, Mapping[str, Any]]]:
     for row in each_row(tables["flows"].filter(pc.field("binding"))):
-        yield _Limit("line", row["branch"]), row
+        yield Limit("line", (row["branch"],)), row
     for row in each_row(tables["links"].filter(pc.field("binding"))) if "links" in tables else ():
-        yield _Limit("link", row["link"]), row
+        yield Limit("link", (row["link"],)), row
     for row in each_row(tables["outages"]):
-        yield _Limit("line", row["branch"], row["outage"]), row
+        yield Limit("line", (row["branch"],), row["outage"]), row
     for row in each_row(tables["limits"]):
-        yield _Limit(row["kind"], row["name"]), row
+        yield Limit(row["kind"], (row["name"],)), row

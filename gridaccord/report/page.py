@@ -11,7 +11,7 @@ from gridaccord_base.json_text import json_text
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|html|js))\}\}")
 _OF_RUNS = (
-    *("faults.js", "limits.js", "lines.js", "sankey.js", "feeders.js", "carriers.js"),
+    *("faults.js", "lines.js", "sankey.js", "feeders.js", "carriers.js"),
     *("day_ahead.js", "agreement.js", "performance.js"),
 )
 _OF_BIDDING = ("bidding.html", "bidding.js", "feeder_charts.js", "feeder_map.js")

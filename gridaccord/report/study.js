@@ -10,14 +10,6 @@ function showSimulated() {
   document.getElementById("tiles").append(estimate("Loss of load (LOLE)", "lole_h", "h", number), estimate("Energy not served (EENS)", "eens_mwh", ENERGY_UNIT, scaled));
 }
 
-function showLimits() {
-  if (!DATA.savings.length) return dropSection("congestion");
-  put("limits", grid(["line or limit", "hours at the limit", `saving (${CURRENCY}/MW)`, `${labels[0]} to ${labels.at(-1)}`], DATA.savings.map((limit) => [
-    limit.name, number(limit.hours), number(limit.saving_per_mw),
-    el("img", { class: "strip", style: "min-width:min(50vw,640px)", alt: "times at the limit", src: pixels([limit.binding_share.map((share) => share || null)], 0, 1) }),
-  ]), "snnt"));
-}
-
 function showSeams() {
   if (STUDY.parts < 2 || !STUDY.complete) return dropSection("seams");
   if (!STUDY.seams.length) return put("seam-note", "Each part begins in the state in which the part before it ends.");

@@ -135,7 +135,7 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
         "lost": {name: steps.values(energy_mwh / overview.hours) for name, energy_mwh in lost_mwh.items()},
         "bidding": {"feeders": ranked_feeders(frames, steps.values)} if frames else None,
         "stores": _stores(study, steps),
-        "savings": dearest_limits(study, outline.get("lines", ()), steps),
+        "binding_limits": dearest_limits(study, outline.get("lines", ()), steps),
     }
     return page(document, manifest["name"], manifest["versions"], outline.get("places"))
 

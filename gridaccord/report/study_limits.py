@@ -15,10 +15,11 @@ import numpy as np
 import pandas as pd
 
 from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
+from gridaccord.report.limits import Binding, Limit, limit_table
 from gridaccord.report.steps import Steps
 from gridaccord.studies.study_folder.overview import StoredStudy
 
-_MOST_LISTED = 12
+_MOST_LISTED = 20
 _AFTER_OUTAGE = re.compile(r"branch (?P<line>.+?) after the outage of (?P<outage>.+)")
 _ROUNDING = 1e-5
 """Loadings that differ by less are equal."""
@@ -26,40 +27,49 @@ _ROUNDING = 1e-5
 Line = Mapping[str, Any]
 
 
-def dearest_limits(study: StoredStudy, lines: Sequence[Line], steps: Steps) -> list[dict[str, object]]:
-    """Return the limits with their saving for one more MW. `lines` are those of the study's outline."""
+def dearest_limits(study: StoredStudy, lines: Sequence[Line], steps: Steps) -> dict[str, object]:
+    """Return the `limit_table` with the saving of one more MW. `lines` are those of the study's outline."""
     prices = study.shadow_prices.where(study.shadow_prices >= LEAST_CONGESTION_PER_MWH, 0.0)
     prices = prices.loc[:, prices.any()]
     places = {name: _line_and_outage(name) for name in prices.columns}
     joined = _joined_lines(study, lines, {line for line, _ in places.values()})
-    ratings_mw = {line["branch"]: line["limits_mw"][0] for line in lines}
-    by_name: dict[str, pd.Series[float]] = {}
+    line_of = {line["branch"]: line for line in lines}
+    by_limit: dict[Limit, pd.Series[float]] = {}
     for name, (line, outage) in places.items():
         together = joined.get(line, ())
-        # If each line gets one more MW, the largest gains the smallest share, and its share is all that they can use.
-        used_mw = ratings_mw[line] / max(ratings_mw[other] for other in together) if together else 1.0
-        shown = _joint_name(together, outage) if together else name
-        by_name[shown] = used_mw * prices[name] + by_name.get(shown, 0.0)
-    savings = {name: float(price @ study.cost_hours) for name, price in by_name.items()}
-    return [
-        {
-            "name": name,
-            "hours": float(study.intervals["hours"][by_name[name] > 0].sum()),
-            "saving_per_mw": savings[name],
-            "binding_share": steps.values((by_name[name] > 0).astype(float)),
-        }
-        for name in sorted(savings, key=lambda name: -savings[name])[:_MOST_LISTED]
-    ]
+        used_mw = 1.0
+        if together:
+            # If each gets one more MW, the largest gains the smallest share, and its share is all that they can use.
+            used_mw = line_of[line]["limits_mw"][0] / max(line_of[other]["limits_mw"][0] for other in together)
+        limit = Limit(
+            _kind(line_of.get(line)), tuple(together) or (line,), "one of them" if outage in together else outage
+        )
+        by_limit[limit] = used_mw * prices[name] + by_limit.get(limit, 0.0)
+    bindings = (_binding(study, steps, limit, price) for limit, price in by_limit.items())
+    return limit_table(
+        bindings, {name: (line["from_bus"], line["to_bus"]) for name, line in line_of.items()}, _MOST_LISTED
+    )
+
+
+def _kind(line: Line | None) -> str | None:
+    """The name of any other limit already says what it is."""
+    if line is None:
+        return None
+    return "link" if line["is_link"] else "line"
+
+
+def _binding(study: StoredStudy, steps: Steps, limit: Limit, price: pd.Series[float]) -> Binding:
+    hours = study.intervals["hours"]
+    binding_h = float(hours[price > 0].sum())
+    shares = {step: share for step, share in enumerate(steps.values((price > 0).astype(float))) if share}
+    # Intervals with a weight of zero count for no hours.
+    shadow_price = float(price @ hours) / binding_h if binding_h else 0.0
+    return Binding(limit, binding_h, shadow_price, [*shares], [*shares.values()], float(price @ study.cost_hours))
 
 
 def _line_and_outage(limit: str) -> tuple[str, str | None]:
     match = _AFTER_OUTAGE.fullmatch(limit)
     return (match["line"], match["outage"]) if match else (limit, None)
-
-
-def _joint_name(lines: Sequence[str], outage: str | None) -> str:
-    name = f"{', '.join(lines[:-1])} and {lines[-1]} together"
-    return f"{name}, after the outage of {'one of them' if outage in lines else outage}" if outage else name
 
 
 def _joined_lines(study: StoredStudy, lines: Sequence[Line], binding: set[str]) -> dict[str, list[str]]:
