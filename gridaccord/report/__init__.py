@@ -3,7 +3,7 @@
 totals     the totals, as the command prints them
 limits     the table of the limits that bind, in the intact grid or after an outage, and its rows for a run
 lines      the figures of outages and losses
-faults     the faults of a run, with their intervals
+faults     the faults of a run, with their intervals and their cost
 links      a link with losses as one link between real buses
 claims     where a run falls short of what its passed checks suggest
 areas      counts each bidding feeder in its area

@@ -27,6 +27,7 @@ from gridaccord.report.claims import outage_penalties
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.day_tasks import DayTasks
 from gridaccord.report.diagnostics import page_diagnostics
+from gridaccord.report.faults import fault_cost
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.incidents import read_diagnostics, write_warnings
@@ -251,6 +252,7 @@ def write_report(
     found = figures(tables, has_all_regions=not is_apart)
     found |= {"network": network, "ac": read_ac_summary(run), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
+    found["fault_cost"] = fault_cost(run, tables)
     found["feeders"] = feeder_figures(tables)
     found["bidding"] = bidding_figures(tables)
     found["stores"] = store_figures(tables)

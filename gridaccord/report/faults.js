@@ -17,6 +17,17 @@ function faultRow(span) {
     prices.length ? `${euros(lowest(prices))} to ${euros(highest(prices))}` : null, effects.filter(Boolean).join("; ")];
 }
 
+function faultCost() {
+  if (!DATA.fault_cost) return [];
+  const { cost, without, left_out } = DATA.fault_cost;
+  if (left_out) return el("p", { id: "fault-cost", class: "note" }, ["The cost of the faults is left out: ", ...withCode(left_out), "."]);
+  const change = inline("faults/cost", cost, cost ? moneyText(Math.abs(cost)) : "nothing");
+  return el("p", { id: "fault-cost" }, [
+    el("strong", {}, [cost < 0 ? "The faults saved " : "The faults cost ", change, "."]),
+    " A study of the same market without them has a total cost of ", inline("faults/without", without, moneyText(without)), ". ",
+    el("span", { class: "soft" }, "Both totals follow the schedules, so they leave out wrong readings and bills. No chain has verified the study.")]);
+}
+
 function showFaults() {
   const without = DATA.intervals.filter((one) => one.coupled && one.excluded.length);
   const uncoupled = DATA.intervals.filter((one) => !one.coupled);
@@ -24,6 +35,7 @@ function showFaults() {
   const refused = DATA.refused.map((one) => [number(one.count), one.kind.replaceAll("_", " "), one.reason]);
   const events = DATA.faults.map((one) => [`${number(one.elapsed_s, 1)} s`, one.interval ? clock(one.interval) : "", one.kind === "fault" ? "begins" : "ends", faultName(one)]);
   put("faults",
+    faultCost(),
     rows.length ? [filledGrid(["fault", "when", `prices of areas, ${PER_MWH}`, "meanwhile"], rows, "tsnt"), note("A red bar marks these times above each chart.")] : [],
     without.length ? note(`In ${plural(without.length, "interval")} an area was excluded and cleared its own market. The charts shade these times.`) : [],
     uncoupled.length ? note(`In ${plural(uncoupled.length, "interval")} every area cleared its own market. The charts shade these times.`) : [],

@@ -133,6 +133,20 @@ def test_a_fault_is_at_the_top_in_the_charts_and_on_the_map(page):
 
 
 @on_the_page
+@pytest.mark.filterwarnings("ignore:.*`n-1` covers only branches")
+def test_the_faults_have_their_cost_against_a_study_without_them(page, run):
+    """Both lines together were already limited to what `tie` can carry alone, so the outage only adds losses."""
+    keys = {"security": "n-1", "losses": True, "devices": {"flexible_share": 0}}
+    without = ga.Study(run.parent / "case", **keys).simulate().totals["total_cost"]
+    cost = figure(page, "total_cost_eur") - without
+    assert cost == pytest.approx(20, abs=0.005), "0.4 MW more losses, half from coal at 20 and half from gas at 80"
+    assert [figure(page, "faults/without"), figure(page, "faults/cost")] == pytest.approx([without, cost], abs=0.05)
+    assert re.match(rf"The faults cost 20(\.00)? EUR\. A study .* {without:,.0f} EUR", page.text("#fault-cost"))
+    page.run("DATA.fault_cost = { left_out: 'with `commitment`, plans differ' }; showFaults()")
+    assert page.text("#fault-cost") == "The cost of the faults is left out: with commitment, plans differ."
+
+
+@on_the_page
 def test_one_table_has_the_limits_with_their_ends_and_outages(page):
     """Without losses, the shadow price would be the difference of the prices: four times 60 and once 130, or 60."""
     tie, twin = (f"{name} (mine\N{EN DASH}city)" for name in ("tie", "twin"))
