@@ -16,6 +16,7 @@ PACKAGES = {
     "age-keygen": "age",
     "chromium": "chromium",
     "curl": "curl",
+    "firefox-esr": "firefox-esr",
     "git": "git",
     "ip": "iproute2",
     "mosquitto": "mosquitto",
@@ -34,7 +35,7 @@ PACKAGES = {
     "unshare": "util-linux",
 }
 """The Debian package of each program."""
-_OTHER_NAMES = {"chromium": ("chromium-browser", "google-chrome")}
+_OTHER_NAMES = {"chromium": ("chromium-browser", "google-chrome"), "firefox-esr": ("firefox",)}
 LACKS = "needs the package "
 """The reason of a skip begins with these words."""
 

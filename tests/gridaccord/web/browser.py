@@ -8,6 +8,7 @@ import os
 import select
 import subprocess
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -39,15 +40,52 @@ class Charts(NamedTuple):
     faults: list[str]
 
 
-class Browser:
-    """One tab. `errors` collects exceptions, wrong SVG and violations of the page's policy, `urls` all requests."""
+class Tab(ABC):
+    """One tab of any browser. `errors` collects exceptions, and whatever a page logs."""
+
+    errors: list[str]
+
+    @abstractmethod
+    def run(self, script: str) -> Any:
+        """Return the value of a JavaScript expression, or of its promise."""
+
+    def until(self, condition: str) -> None:
+        end_s = time.monotonic() + _WITHIN_S / 3
+        while not self._holds(condition):
+            assert time.monotonic() < end_s, f"{condition} stays false: {self.errors} {self.text('body')}"
+            time.sleep(0.1)
+
+    def _holds(self, condition: str) -> bool:
+        """After a click on a link, the old page can vanish during the question. The new page then has to answer."""
+        try:
+            return bool(self.run(f"Boolean({condition})"))
+        except AssertionError as error:
+            if "Inspected target navigated" not in str(error):
+                raise
+            return False
+
+    def text(self, selector: str) -> str:
+        return str(self.run(f"document.querySelector({json.dumps(selector)})?.innerText ?? ''"))
+
+    def wait_for(self, selector: str, text: str = "") -> str:
+        """Wait until a visible element contains a text, and return its whole text."""
+        found = f"document.querySelector({json.dumps(selector)})"
+        self.until(f"{found}?.checkVisibility() && {found}.innerText.includes({json.dumps(text)})")
+        return self.text(selector)
+
+    def click(self, selector: str) -> None:
+        self.run(f"document.querySelector({json.dumps(selector)}).click()")
+
+
+class Browser(Tab):
+    """A tab of Chromium. `errors` also has wrong SVG and violations of the page's policy, `urls` all requests."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdin is not None
         assert process.stdout is not None
         self._to, self._from = process.stdin, process.stdout.fileno()
         self._unread, self._number, self._session = b"", 0, {}
-        self.errors: list[str] = []
+        self.errors = []
         self.urls: list[str] = []
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self._session = self.call("Target.attachToTarget", targetId=target, flatten=True)
@@ -81,25 +119,9 @@ class Browser:
         return json.loads(message)
 
     def run(self, script: str) -> Any:
-        """Return the value of a JavaScript expression, or of its promise."""
         done = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True, userGesture=True)
         assert "exceptionDetails" not in done, done
         return done["result"].get("value")
-
-    def until(self, condition: str) -> None:
-        end_s = time.monotonic() + _WITHIN_S / 3
-        while not self._holds(condition):
-            assert time.monotonic() < end_s, f"{condition} stays false: {self.errors} {self.text('body')}"
-            time.sleep(0.1)
-
-    def _holds(self, condition: str) -> bool:
-        """After a click on a link, the old page can vanish during the question. The new page then has to answer."""
-        try:
-            return bool(self.run(f"Boolean({condition})"))
-        except AssertionError as error:
-            if "Inspected target navigated" not in str(error):
-                raise
-            return False
 
     def open(self, url: str, width: int = 1400) -> None:
         self.resize(width)
@@ -109,18 +131,6 @@ class Browser:
 
     def resize(self, width: int, height: int = 800) -> None:
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
-
-    def text(self, selector: str) -> str:
-        return str(self.run(f"document.querySelector({json.dumps(selector)})?.innerText ?? ''"))
-
-    def wait_for(self, selector: str, text: str = "") -> str:
-        """Wait until a visible element contains a text, and return its whole text."""
-        found = f"document.querySelector({json.dumps(selector)})"
-        self.until(f"{found}?.checkVisibility() && {found}.innerText.includes({json.dumps(text)})")
-        return self.text(selector)
-
-    def click(self, selector: str) -> None:
-        self.run(f"document.querySelector({json.dumps(selector)}).click()")
 
     def type(self, selector: str, text: str) -> None:
         self.run(f"document.querySelector({json.dumps(selector)}).select()")

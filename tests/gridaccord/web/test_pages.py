@@ -22,7 +22,7 @@ from gridaccord.web import blocks, customers
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT
 from tests.gridaccord.support import gridaccord
-from tests.gridaccord.web.browser import Browser
+from tests.gridaccord.web.browser import Browser, Tab
 from tests.gridaccord.web.support import MARKUP, TARIFF, TOKEN, Served, Village, serving
 from tests.releases.stored import FORMAT_3, unpack
 
@@ -53,7 +53,7 @@ def sign_in(browser: Browser, served: Served, key: Path, width: int = 1400) -> N
     browser.choose_file("#key", key)
 
 
-def saved(browser: Browser, button: str) -> str:
+def saved(browser: Tab, button: str) -> str:
     """Click a button that saves a proof, and return what the other verifier says about the file."""
     browser.run("window.file = null; window.save = (name, text) => { window.file = text; }")
     browser.click(button)
