@@ -55,6 +55,7 @@ function drawFlows(width) {
   const { nodes, flows } = flowGraph(balances(regions, labels.map((_, at) => at).filter(within[span])), amount);
   document.getElementById("flow-slider").value = chosen;
   put("flow-when", { interval: labels[chosen], day: day(starts[chosen]), run: plural(labels.length, "interval") }[span]);
+  document.getElementById("flows").classList.toggle("wide", flows.length > 0 && width < LEAST_SANKEY_WIDTH);
   if (!flows.length) return note("No energy flows.");
   return [sankey({ title: "flows of energy from sources through converters to demand; the table below has the values", nodes, flows, width }),
     values(["flow", "amount"], () => flows.map((flow) => [`${flow.from.name} → ${flow.to.name}`, flow.text]))];

@@ -22,11 +22,26 @@ function fit(id, draw) {
     width = now;
     box.redraw();
   };
-  box.redraw = (wide = width) => keepingTablesOpen(box, () => box.replaceChildren(...[draw(wide)].flat()));
+  box.redraw = (wide = width) => {
+    keepingTablesOpen(box, () => box.replaceChildren(...[draw(wide)].flat()));
+    box.querySelectorAll("svg[aria-label]").forEach(keepLabelsInside);
+  };
   again();
   if (box.watcher) box.watcher.disconnect();
   box.watcher = new ResizeObserver(again);
   box.watcher.observe(box);
+}
+
+// The edge of a chart would cut a long label. A centred one moves inward, and any other gets narrower.
+function keepLabelsInside(chart) {
+  const { width } = chart.viewBox.baseVal;
+  const measured = [...chart.querySelectorAll("text")].map((label) => [label, label.getBBox()]);
+  for (const [label, box] of measured) {
+    const excess = Math.max(-box.x, box.x + box.width - width);
+    if (excess <= 0.5 || excess >= box.width) continue;
+    const isCentred = label.getAttribute("text-anchor") === "middle";
+    node(label, isCentred ? { dx: box.x < 0 ? excess : -excess } : { textLength: box.width - excess, lengthAdjust: "spacingAndGlyphs" });
+  }
 }
 
 // The reader's open tables stay open, at the same rows, while `replace` gives the box new content.

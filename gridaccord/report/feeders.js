@@ -65,8 +65,10 @@ function showFeeders() {
   const headings = ["resource", "bus", "curtailed kWh", "of its offer"];
   const rows = curtailed.map((one) => [ownName(one.resource), one.bus, kwh(one.mwh), percent(one.mwh / one.offered_mwh)]);
   const total = [`all ${plural(curtailed.length, "resource")}`, "", figure("feeders_curtailed_mwh", lost, kwh(lost)), ""];
+  const rest = curtailed.slice(CURTAILED_LISTED);
+  const others = rest.length ? [[`${number(rest.length)} more`, "", kwh(sum(rest.map((one) => one.mwh))), ""]] : [];
   put("curtailed", note(`Feeders lost ${percent(lost / offered_mwh)} of the ${kwh(offered_mwh)} kWh that they offered at no cost.`),
-    grid(headings, rows.slice(0, CURTAILED_LISTED), "ttnn", total), rows.length > CURTAILED_LISTED ? values(headings, () => rows) : []);
+    grid(headings, [...rows.slice(0, CURTAILED_LISTED), ...others], "ttnn", total), rest.length ? values(headings, () => rows) : []);
   const lostMw = labels.map((_, at) => sum(curtailed.map((one) => one.mw[at])));
   choose(lostMw.indexOf(highest(lostMw)));
 }

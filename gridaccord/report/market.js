@@ -87,6 +87,16 @@ function showTiles() {
     markedIfDoubtful(tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, DATA.lacks_flows ? NO_FLOWS : congestionCauses()), "flows", "dispatch", "security"));
 }
 
+// The parts of the total cost, unless all of it is for production.
+function costParts() {
+  const parts = [["production", "production_cost_eur", 1], ["demand response", "flexed_cost_eur", 1], ["shed demand", "shed_cost_eur", 1],
+    ["less the value added to stores", "stored_value_eur", -1], ["less the value of units' withdrawals", "withdrawal_value_eur", -1]].filter(([, key]) => Math.abs(TOTALS[key]) >= 0.005);
+  if (!known(TOTALS.total_cost_eur) || parts.every(([name]) => name === "production")) return [];
+  const scale = moneyScale(parts.map(([, key]) => TOTALS[key] * MICRO));
+  const rows = parts.map(([name, key, sign]) => [name, scale.cell(sign * TOTALS[key] * MICRO, { "data-figure": `cost_part/${key}`, "data-value": TOTALS[key] })]);
+  return folded("Parts of the total cost", grid(["part", scale.unit], rows, "tn", ["total cost", scale.cell(TOTALS.total_cost_eur * MICRO)]));
+}
+
 function showSurpluses() {
   const regions = DATA.regions.filter((region) => known(DATA.region_totals[region]?.consumer_surplus));
   if (!regions.length) return dropSection("surpluses");
@@ -96,6 +106,7 @@ function showSurpluses() {
   // A case without emission factors has a total of 0, which does not mean that it emits nothing.
   const ifEmitted = (cell) => (TOTALS.co2_t ? [cell] : []);
   const headings = ["", `price (${PER_MWH})`, ...["demand", "shed", "curtailed"].map((name) => `${name} (${ENERGY_UNIT})`), ...ifEmitted("CO2 (t)"), ...amounts.map(([label]) => `${label} (${scale.unit})`)];
+  put("cost-parts", costParts());
   put("area-table", grid(headings, regions.map((region) => {
     const sums = DATA.region_totals[region];
     const cell = ([, name, sign]) => (known(sums[name]) ? scale.cell(sign * sums[name] * MICRO, { "data-figure": `${name}/${region}`, "data-value": sums[name] }) : "–");

@@ -1,6 +1,7 @@
 // A flow diagram (Sankey). Flows go from left to right, and their width shows their size.
 // Nodes: {name, text, color, column}. Flows: {from, to, size, color, text}; `to` must be in a later column than `from`.
 
+const LEAST_SANKEY_WIDTH = 700;
 const BAR = 10, MARGIN = 95, NODE_GAP = 30, LANE_GAP = 6;
 
 // A flow gets a lane in each column that it passes, so that it never runs behind a node.
@@ -55,7 +56,7 @@ function sankey({ title, nodes, flows, width }) {
       side.sort((piece, other) => piece[far].middle - other[far].middle).reduce((top, piece) => (piece[end] = top) + piece.flow.size * scale, one.top);
     }
   }));
-  const root = svg("svg", { viewBox: `0 0 ${wide} ${height}`, role: "img", "aria-label": title, style: "min-width:700px" });
+  const root = svg("svg", { viewBox: `0 0 ${wide} ${height}`, role: "img", "aria-label": title, style: `min-width:${LEAST_SANKEY_WIDTH}px` });
   for (const { flow, from, to, start, end } of pieces) {
     const [left, right, thick] = [from.x + (from.lane ? 0 : BAR), to.x, Math.max(1, flow.size * scale)], half = (left + right) / 2;
     const d = `M${left} ${start}C${half} ${start} ${half} ${end} ${right} ${end}v${thick}C${half} ${end + thick} ${half} ${start + thick} ${left} ${start + thick}Z`;
