@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.pages import WALKS, needs_processes, walk
+from tests.examples.page_law import broken_laws
 from tests.support.installed import Installed
 
 pytestmark = pytest.mark.slow
@@ -23,3 +24,5 @@ def test_a_reader_gets_what_the_page_shows(
     pages: list[str], tmp_path: Path, installed: Installed, pytestconfig: pytest.Config
 ) -> None:
     walk(pages, tmp_path, installed, rewrite=pytestconfig.getoption("--rewrite"))
+    if pages[0] == "guides/sizing":  # It makes the pages of the example `expansion`.
+        assert broken_laws(tmp_path) == []

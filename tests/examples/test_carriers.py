@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.examples.page_law import broken_laws
 from tests.examples.support import by_interval, proves, series, simulated, table, text_of
 from tests.gridaccord.test_report import in_a_browser, opened
 
@@ -78,3 +79,8 @@ def test_in_summer_gas_plants_set_the_price_and_each_carrier_has_a_store() -> No
     assert is_marginal.any()
     assert result.prices.harbour[is_marginal].to_numpy() == pytest.approx((29 + 2) / 0.56)
     assert len(result.stored.columns) == 5
+
+
+@in_a_browser
+def test_the_pages_keep_the_law(walked: Path) -> None:
+    assert broken_laws(walked) == []

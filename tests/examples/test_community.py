@@ -7,7 +7,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from tests.examples.page_law import broken_laws
 from tests.examples.support import by_interval, proves, series, table, text_of
+from tests.gridaccord.test_report import in_a_browser
 
 pytestmark = pytest.mark.slow
 
@@ -82,3 +84,8 @@ def test_one_price_is_better_for_the_first_household(bills: pd.DataFrame) -> Non
     two_prices_eur = used_mwh @ ([70, 70, 140, 140, 140, 70] * 2)
     assert f"bravo {one_price_eur:.2f} ... two prices: ash-001 pays bravo {two_prices_eur:.2f}" in TEXT
     assert one_price_eur < two_prices_eur
+
+
+@in_a_browser
+def test_the_pages_keep_the_law(walked: Path) -> None:
+    assert broken_laws(walked) == []

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.examples.five_buses import DEMAND_MW, cleared
+from tests.examples.page_law import broken_laws, reported
 from tests.examples.support import by_interval, proves, table
+from tests.gridaccord.test_report import in_a_browser
 
 pytestmark = pytest.mark.slow
 
@@ -31,3 +33,8 @@ def test_three_contracts_pay_their_terms(walked: Path) -> None:
     assert list(paid_eur["network fee of the lake"]) == pytest.approx(list(4 * DEMAND_MW.lake), abs=0.01)
     owners = table(walked / "watched", "bills").set_index("resource").owner.to_dict()
     assert all(owners[row.resource] in (row.payer, row.payee) for row in payments.itertuples())
+
+
+@in_a_browser
+def test_the_pages_keep_the_law(walked: Path) -> None:
+    assert broken_laws(walked, reported(walked / "watched")) == []

@@ -14,9 +14,10 @@ import gridaccord as ga
 from tests.docs import pictures
 from tests.docs.pages import blocks, walk
 from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur, room_at_ridge_mw
+from tests.examples.page_law import broken_laws
 from tests.examples.support import EXAMPLES, by_interval, proves, series, simulated, table, text_of
 from tests.examples.surprises import surprises_in
-from tests.gridaccord.test_report import in_a_browser
+from tests.gridaccord.test_report import embedded, in_a_browser
 from tests.support.installed import Installed
 
 WALK = ["tutorial", "guides/compare-variants", "guides/python"]
@@ -40,6 +41,7 @@ def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(tmp_path
 def test_a_reader_gets_what_the_pages_show_without_ray(tmp_path: Path, installed: Installed) -> None:
     walk(WALK, tmp_path, installed, without_ray=True)
     check_first_run(tmp_path / "results/first")
+    assert broken_laws(tmp_path) == []
 
 
 @pytest.mark.slow
@@ -178,6 +180,16 @@ def test_the_sampled_loss_of_load_is_near_the_exact_one() -> None:
     base_h, base_error_h, line_h, line_error_h = shown_numbers("LOLE h", 4)
     assert base_h == pytest.approx(lole_h(1), abs=3 * base_error_h)
     assert line_h == pytest.approx(lole_h(2), abs=3 * line_error_h)
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@in_a_browser
+def test_the_pages_of_the_runs_on_ray_keep_the_law_and_state_the_cost_of_the_faults(walked: Path) -> None:
+    assert broken_laws(walked) == []
+    stated = embedded(walked / "results/failures")["fault_cost"]
+    assert f"Production costs {stated['without']:,.0f} EUR instead of" in TEXT
+    assert f"the faults cost {stated['cost']:,.0f} EUR" in TEXT
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from pathlib import Path
 import highspy
 import pytest
 
+from tests.examples.page_law import broken_laws
 from tests.examples.support import by_interval, proves, series, table, text_of
 from tests.gridaccord.test_report import in_a_browser, opened
 
@@ -96,3 +97,8 @@ def test_the_report_draws_both_stages(walked: Path, tmp_path: Path) -> None:
     assert complaints == []
     charts = ("forecast and actual", "prices of both stages", "actual less planned cost", "power of each running unit")
     assert all(f'aria-label="{chart}' in text for chart in charts)
+
+
+@in_a_browser
+def test_the_pages_keep_the_law(walked: Path) -> None:
+    assert broken_laws(walked) == []
