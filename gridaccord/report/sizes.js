@@ -33,7 +33,7 @@ function showSizes() {
   if (!DATA.sizing.circuits.length) document.getElementById("whole-circuits").remove();
   if (!DATA.sizing.periods.length) dropSection("sizes-in-periods");
   const [headings, ...sizes] = DATA.size_rows;
-  put("size-table", grid(headings, sizes, "tnnnnnn", ["together", "", "", number(DATA.investment), "", "", ""]));
+  put("size-table", grid(headings, sizes, "tnnnnnn", ["together", "", "", number(DATA.costs.investment), "", "", ""]));
   if (DATA.unbuilt_rows.length > 1) put("unbuilt-table", table(DATA.unbuilt_rows, "ttnn"));
   else dropSection("unbuilt");
   const rounds = DATA.sizing.rounds.filter((round) => known(round.gap));

@@ -49,6 +49,7 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
     """Write the summary and the page, and return the path of the page. The page of a search gets the gains too."""
     summary = benefit.summary()
     replace_file(folder / SUMMARY, json_text(summary, indent=2, allow_nan=False).encode() + b"\n")
+    is_sampled = bool(benefit.sampled_hours)
     document = summary | {
         "release": VERSION,
         "intervals": [],
@@ -61,8 +62,11 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
         "asset_rows": _asset_rows(benefit),
         "effect_rows": _effect_rows(benefit),
         "error_rows": _error_rows(benefit),
-        "years": [[_year(benefit, name), *rounded(*figures)] for name, *figures in benefit.years.itertuples()],
-        "mean_of_years": rounded(benefit.benefit, benefit.benefit_error),
+        "years": [
+            [_year(benefit, name), *_stated(value, error, is_sampled)]
+            for name, value, error in benefit.years.itertuples()
+        ],
+        "mean_of_years": _stated(benefit.benefit, benefit.benefit_error, is_sampled),
         "year_gain_rows": {
             _year(benefit, year): gain_rows(by_region, benefit.years["benefit_error"][year])
             for year, by_region in summary["regions_by_year"].items()

@@ -56,7 +56,6 @@ def write_plan(sizing: Sizing, folder: Path, benefit: Benefit | None = None) -> 
         "intervals": [],
         "mix": {},
         "span": span_text(sizing),
-        "costs": {key: getattr(costs, key) for key in ("total", "operation", "investment", "lower_bound")},
         "sizing": sizing.summary(),
         **size_figures(sizing),
         "network": _network(sizing),

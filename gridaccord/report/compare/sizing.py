@@ -78,9 +78,10 @@ def size_sections(sizing: Sizing) -> Iterator[Section]:
 
 def size_figures(sizing: Sizing) -> dict[str, Any]:
     """Return the data of `sizes.js`."""
+    costs = RoundedCosts.of(sizing)
     return {
         "size_rows": size_rows(sizing),
-        "investment": RoundedCosts.of(sizing).investment,
+        "costs": {key: getattr(costs, key) for key in ("total", "operation", "investment", "lower_bound")},
         "unbuilt_rows": _unbuilt_rows(sizing),
         "gap": gap_text(sizing.gap),
     }
