@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
+from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
+from gridaccord.api.running import RunResult
+from gridaccord.report.command import show
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser, opened_browser
 
@@ -47,6 +50,13 @@ def reported(folder: Path) -> str:
     ran = gridaccord("report", folder, "--details")
     assert ran.code == 0, ran.err
     return ran.out
+
+
+def summary_of(run: RunResult) -> str:
+    """Return what the terminal shows at the end of a run. `reported` would verify it again."""
+    with redirect_stdout(StringIO()) as terminal:
+        show(run.verification, run.report, details=True)
+    return terminal.getvalue()
 
 
 def broken_laws(folder: Path, printed: str | None = None) -> list[str]:

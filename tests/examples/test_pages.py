@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
-from tests.examples.page_law import broken_laws, reported
+from tests.examples.page_law import broken_laws, reported, summary_of
 from tests.examples.support import EXAMPLES
 from tests.gridaccord.test_report import in_a_browser
 
@@ -37,8 +37,8 @@ def test_the_page_of_a_study_keeps_the_law(scenario: str, tmp_path: Path) -> Non
 @pytest.mark.parametrize("scenario", [name for name in SCENARIOS if name not in RUN_BY_OTHER_TESTS])
 def test_the_page_of_the_first_hours_of_a_run_keeps_the_law(scenario: str, tmp_path: Path) -> None:
     study = ga.Study(EXAMPLES / scenario, hours=2, organizations=1, faults=[], strict=False, devices={"meters": 400})
-    study.run(output=tmp_path / "run", in_process=True)
-    assert broken_laws(tmp_path, reported(tmp_path / "run")) == []
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert broken_laws(tmp_path, summary_of(run)) == []
 
 
 def test_the_law_finds_each_kind_of_fault(tmp_path: Path) -> None:

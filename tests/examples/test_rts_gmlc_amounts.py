@@ -13,7 +13,7 @@ import gridaccord as ga
 from gridaccord.scenario.day_ahead import planning
 from tests.docs import pictures
 from tests.examples.lost_power import Grid, Result, excess_after_outages, result_of_run
-from tests.examples.page_law import broken_laws, reported
+from tests.examples.page_law import broken_laws, summary_of
 from tests.examples.rts import flows_after_outages_mw, lines_of, optimum, read
 from tests.examples.support import EXAMPLES, proves, simulated, table, text_of
 
@@ -154,7 +154,7 @@ def test_a_household_buys_the_sun_of_a_roof_in_another_area(tmp_path: Path) -> N
             loss_mwh += lane_flow(run.dispatch.iloc[0])[1]
         assert feeder.metered_mwh == pytest.approx(own.metered_mwh.sum() - loss_mwh, abs=2e-4)
     assert bills.metered_mwh["unit-biogas"] == pytest.approx(0.5 * (run.prices["elm"].item() > 20), abs=1e-5)
-    assert broken_laws(tmp_path, reported(tmp_path / "run")) == []
+    assert broken_laws(tmp_path, summary_of(run)) == []
 
 
 @proves("rts_gmlc/sweep.yaml")

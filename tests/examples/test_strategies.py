@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
-from tests.examples.page_law import broken_laws, reported
+from tests.examples.page_law import broken_laws, summary_of
 from tests.examples.support import EXAMPLES, proves, simulated, table
 from tests.examples.surprises import surprises_in
 
@@ -24,9 +24,10 @@ def test_six_learners_earn_on_chains_what_they_earn_in_memory_and_more_than_hone
     assert simulated("strategies/market.yaml", strategies=[]).totals["unit_profits"] == pytest.approx(honest_eur)
     learning = simulated("strategies/market.yaml")
     scenario = ga.Study(EXAMPLES / "strategies/market.yaml", organizations=1).scenario
-    assert ga.run(scenario, tmp_path / "run", in_process=True).verified
+    run = ga.run(scenario, tmp_path / "run", in_process=True)
+    assert run.verified
     assert surprises_in(tmp_path) == []
     on_chains_eur = table(tmp_path / "run", "dispatch").profit_eur_per_h.sum()
     assert on_chains_eur == pytest.approx(learning.totals["unit_profits"])
     assert on_chains_eur > 1.2 * honest_eur
-    assert broken_laws(tmp_path, reported(tmp_path / "run")) == []
+    assert broken_laws(tmp_path, summary_of(run)) == []

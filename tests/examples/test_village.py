@@ -10,7 +10,7 @@ from scipy.optimize import minimize
 
 import gridaccord as ga
 from gridaccord.report.ac import read_ac_summary
-from tests.examples.page_law import broken_laws, reported
+from tests.examples.page_law import broken_laws, summary_of
 from tests.examples.support import EXAMPLES, by_interval, proves, series, table, text_of
 from tests.examples.surprises import surprises_in
 from tests.gridaccord.test_report import in_a_browser, opened
@@ -151,7 +151,7 @@ def test_cars_and_roofs_deliver_on_chains_what_they_sold_a_day_ahead(tmp_path):
         given_mw, sold_mw = (list(frame.filter(like=kind).sum(axis=1)) for frame in (result.dispatch, sold))
         assert given_mw == pytest.approx(sold_mw, abs=0.002)
     assert sum(given_mw) < -0.07
-    assert broken_laws(tmp_path, reported(tmp_path / "run")) == []
+    assert broken_laws(tmp_path, summary_of(result)) == []
 
 
 @in_a_browser
