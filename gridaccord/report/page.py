@@ -10,6 +10,8 @@ from gridaccord.report.figures import Json
 from gridaccord_base.json_text import json_text
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|html|js))\}\}")
+_COMMENT_LINE = re.compile(r"^ *// .*\n", re.MULTILINE)
+"""The comments of scripts are for their maintainers, and would make each page some kilobytes larger."""
 _OF_RUNS = (
     *("faults.js", "lines.js", "sankey.js", "feeders.js", "carriers.js"),
     *("day_ahead.js", "agreement.js", "performance.js"),
@@ -40,7 +42,9 @@ def filled(package: str, template: str, document: Json, left_out: Container[str]
     """Return a package's template with its data, and with the files of the report that it names."""
 
     def included(match: re.Match[str]) -> str:
-        return "" if match[1] in left_out else files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8")
+        if match[1] in left_out:
+            return ""
+        return _COMMENT_LINE.sub("", files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8"))
 
     text = _INCLUDED.sub(included, files(package).joinpath(template).read_text(encoding="utf-8"))
     return text.replace("{{figures.json}}", _embedded(document))
