@@ -65,7 +65,7 @@ def broken_laws(folder: Path, printed: str | None = None) -> list[str]:
     summaries = {folder / path: summary for path, summary in _summaries(printed)}
     assert summaries, "the terminal has named no page"
     pages = {*summaries, *(file for file in folder.rglob("*.html") if file.name in _FIRST_LINES)}
-    with TemporaryDirectory() as profile, opened_browser(Path(profile)) as browser:
+    with TemporaryDirectory(ignore_cleanup_errors=True) as profile, opened_browser(Path(profile)) as browser:
         return [
             f"{page.relative_to(folder)}: {fault}"
             for page in sorted(pages)
