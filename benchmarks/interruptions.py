@@ -25,7 +25,7 @@ import pyarrow.parquet as pq
 import typer
 
 from benchmarks.cases import progress
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 
 EXAMPLE = Path(__file__).parents[1] / "examples" / "five_buses" / "day.yaml"
 RECOVERY_S = 20.0

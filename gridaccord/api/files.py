@@ -33,14 +33,14 @@ def read_scenario(path: AnyPath) -> scenario.Scenario:
 
 def read_tables(run: AnyPath | None = None, *, folder: AnyPath | None = None) -> dict[str, pa.Table]:
     """Return each table of a run by its name. `run`, or `folder`, is the run's folder or the folder `tables` in it."""
-    from gridaccord.results import tables
+    from gridaccord.results import table_files
 
     run = folder if run is None else run
     if run is None or folder not in (None, run):
         raise TypeError("read_tables() takes the folder of one run")
-    inside = Path(run) / tables.FOLDER
+    inside = Path(run) / table_files.FOLDER
     try:
-        return tables.read_tables(inside if inside.is_dir() else Path(run))
+        return table_files.read_tables(inside if inside.is_dir() else Path(run))
     except FileNotFoundError:
         remedy = "give the folder of a run, and write its tables with `gridaccord report`"
         raise RunError(f"{run}: tables are missing; {remedy}") from None

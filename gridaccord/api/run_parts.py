@@ -28,7 +28,7 @@ from gridaccord.planning.market import ScenarioMarket
 from gridaccord.planning.market_stages import DayPlanner
 from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.report.command import create_report, report_of_parts
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 from gridaccord.runs.driver import Run
 from gridaccord.runs.parts import RunPart, prepare_part, studied_parts, without_planners
 from gridaccord.runs.prepare import PlannedRun, plan_run

@@ -22,7 +22,7 @@ from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, rea
 from gridaccord.audit.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.planning.stated_rules import keeping_rules
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 from gridaccord.scenario.scenario import FaultKind, Scenario, check_kills, first_organizations
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.terminal import show_diagnostics

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from gridaccord.report.figures import Tables
-from gridaccord.results.tables import FOLDER, StoredTables
+from gridaccord.results.table_files import FOLDER, StoredTables
 from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
 from gridaccord_base.diagnostics import Diagnostic
 from topology.ac.check import Violations, summary

@@ -18,7 +18,7 @@ from gridaccord.report.links import real_prices
 from gridaccord.report.network import by_interval
 from gridaccord.report.ranking import FeederFrames, ranked_feeders
 from gridaccord.report.steps import shortened
-from gridaccord.results.tables import each_row
+from gridaccord.results.table_files import each_row
 from gridaccord_base.text import count_of, printable
 from topology.bidding_feeders import BiddingFeeder
 from topology.grid import ELECTRICITY

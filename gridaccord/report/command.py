@@ -42,7 +42,7 @@ from gridaccord.results.collect import MANIFEST, write_record
 from gridaccord.results.overview import run_overview
 from gridaccord.results.performance import write_performance
 from gridaccord.results.production import trusted_market
-from gridaccord.results.tables import FOLDER, StoredTables
+from gridaccord.results.table_files import FOLDER, StoredTables
 from gridaccord.runs import codes
 from gridaccord.runs.run_folder import COMPLETE, RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, stored_diagnostics

@@ -8,7 +8,7 @@ from typing import Any
 import pandas as pd
 
 from gridaccord.report.figures import Tables
-from gridaccord.results.tables import each_row
+from gridaccord.results.table_files import each_row
 
 
 def two_stage_figures(tables: Tables) -> dict[str, Any] | None:

@@ -28,7 +28,8 @@ from gridaccord.report.links import both_ways, real_prices
 from gridaccord.report.settlements import beside_bills, settlement_figures
 from gridaccord.report.totals import page_totals
 from gridaccord.results.overview import overview_of
-from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, each_row
+from gridaccord.results.table_files import each_row
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord_base.grouping import grouped
 from topology.grid import ELECTRICITY
 

@@ -9,7 +9,7 @@ import pyarrow.compute as pc
 
 from actors.fleet.roles import HOUSEHOLD
 from gridaccord.report.figures import Tables
-from gridaccord.results.tables import each_row
+from gridaccord.results.table_files import each_row
 from gridaccord_base.grouping import grouped
 
 

@@ -39,7 +39,8 @@ from gridaccord.results.production import (
     trusted_market,
 )
 from gridaccord.results.served import served_w
-from gridaccord.results.tables import FOLDER, ROOM_OF, WARNINGS, write_tables
+from gridaccord.results.table_files import FOLDER, write_tables
+from gridaccord.results.tables import ROOM_OF, WARNINGS
 from gridaccord.runs.codes import COMMUNITY_REMAINDER, REPORT_OF_KEPT_DAYS, VALIDATOR_CONVICTED
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics

@@ -15,7 +15,8 @@ import pyarrow.parquet as pq
 
 from actors.cluster.machines.disk import remove_folder
 from gridaccord.results.collect import complete_manifest
-from gridaccord.results.tables import FEEDER_DETAILS, FOLDER, SETTLEMENTS, TABLES, Table
+from gridaccord.results.table_files import FOLDER
+from gridaccord.results.tables import FEEDER_DETAILS, SETTLEMENTS, TABLES, Table
 from gridaccord.runs.run_folder import COMPLETE, RunFolder
 
 _ASIDE = f"{FOLDER}.stored"

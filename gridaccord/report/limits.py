@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from gridaccord.results.tables import each_row
+from gridaccord.results.table_files import each_row
 from gridaccord_base.grouping import grouped
 from topology.series import SECONDS_PER_HOUR
 

@@ -19,7 +19,7 @@ from gridaccord.report.incidents import judge_budgets
 from gridaccord.results.collect import complete_manifest
 from gridaccord.results.overview import production_totals
 from gridaccord.results.production import trusted_market
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.case_plan import case_intervals

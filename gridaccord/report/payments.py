@@ -17,7 +17,8 @@ from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.interval_outcome import RULES, IntervalOutcome
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.settlement_rows import credits
-from gridaccord.results.tables import FIGURE_VALUES, FOLDER
+from gridaccord.results.table_files import FOLDER
+from gridaccord.results.tables import FIGURE_VALUES
 from gridaccord.results.whole_grid import WholeGrid
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.causes import ALONE

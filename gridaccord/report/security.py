@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from gridaccord.report.ac import read_ac_summary
-from gridaccord.results.tables import FOLDER, StoredTables
+from gridaccord.results.table_files import FOLDER, StoredTables
 from gridaccord.simulation.security.frames import SecurityResult
 from gridaccord.simulation.security.verdict import COLUMNS, ac_failures
 

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from gridaccord.results.settlement_rows import OF_TRANSFER, OWED, POSTED
-from gridaccord.results.tables import each_row
+from gridaccord.results.table_files import each_row
 from gridaccord_base.grouping import grouped
 
 _PARTS = (*OF_TRANSFER, *POSTED, "exchange", "shipments")

@@ -3,6 +3,7 @@
 whole_grid        the grid of all regions together
 run_grid          the ledgers of a run, together with its grid
 tables            the columns of all tables
+table_files       writes the tables to Parquet files, and reads them back
 events            the events of a run as a table
 accounts_before_v10  follows the hub's accounts of the intervals without a sheet
 hub_sheets        collects the declarations and results on the hub's sheets

@@ -18,7 +18,8 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from gridaccord.audit.run_ledgers import complete_chains
 from gridaccord.figures.overview import Overview
 from gridaccord.figures.totals import totals_of
-from gridaccord.results.tables import FOLDER, PRODUCTION, PRODUCTION_FIGURES
+from gridaccord.results.table_files import FOLDER
+from gridaccord.results.tables import PRODUCTION, PRODUCTION_FIGURES
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError

@@ -22,7 +22,8 @@ from coordinator.node.setup.metrics import percentile
 from gridaccord.results.collect import complete_manifest
 from gridaccord.results.events import Event, milliseconds, read_events
 from gridaccord.results.overview import read_table
-from gridaccord.results.tables import FOLDER, LATENCIES, MEASURED, MESSAGES, PERFORMANCE, Cell, Row, write_tables
+from gridaccord.results.table_files import FOLDER, write_tables
+from gridaccord.results.tables import LATENCIES, MEASURED, MESSAGES, PERFORMANCE, Cell, Row
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord_base.grouping import grouped
 

@@ -16,7 +16,8 @@ from gridaccord.audit.errors import RunError
 from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.collect.with_feeders import with_feeders
 from gridaccord.results.interval_outcome import IntervalOutcome, stated_voltages
-from gridaccord.results.tables import AC_OUTAGES, AC_TABLES, FOLDER, Row, write_tables
+from gridaccord.results.table_files import FOLDER, write_tables
+from gridaccord.results.tables import AC_OUTAGES, AC_TABLES, Row
 from gridaccord.runs import codes
 from gridaccord.runs.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.run_market import stored_case, stored_market

@@ -17,7 +17,7 @@ from gridaccord.results.feeder_outcome import FeederRecord, divisions_of
 from gridaccord.results.hub_history import HubFollower, HubPart
 from gridaccord.results.region_history import RegionHistory, read_region_history
 from gridaccord.results.run_grid import FeederGrid, RunLedgers
-from gridaccord.results.tables import PackedRows, packed_rows
+from gridaccord.results.table_files import PackedRows, packed_rows
 from gridaccord.verification.feeders import DivisionChecks
 from gridaccord.verification.region_money import RegionMoneyChecks
 

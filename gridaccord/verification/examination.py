@@ -15,7 +15,7 @@ from gridaccord.audit.run_ledgers import CONSORTIUM, LEDGER, ChainFile, chain_fi
 from gridaccord.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
 from gridaccord.results.hub_history import read_hub_history
 from gridaccord.results.region_history import RegionHistory
-from gridaccord.results.tables import PackedRows
+from gridaccord.results.table_files import PackedRows
 from gridaccord.runs.workers import IN_THIS_PROCESS, Task, Workers
 from gridaccord.verification.audits import Auditors
 from gridaccord.verification.chain_tasks import ExaminedHub, ExaminedRegion, examine_hub, examine_region

@@ -12,7 +12,8 @@ from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.collect.with_feeders import with_feeders
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.production import known_stores, sites_of, trusted_market
-from gridaccord.results.tables import FOLDER, SECURITY_TABLES, Row, write_rows
+from gridaccord.results.table_files import FOLDER, write_rows
+from gridaccord.results.tables import SECURITY_TABLES, Row
 from gridaccord.results.whole_grid import with_terminals_last
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book

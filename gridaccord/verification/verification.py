@@ -13,7 +13,8 @@ from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.collect.with_feeders import with_feeders
 from gridaccord.results.feeder_outcome import divisions_of
 from gridaccord.results.run_grid import FeederGrid
-from gridaccord.results.tables import FOLDER, PROOFS, Row, write_tables
+from gridaccord.results.table_files import FOLDER, write_tables
+from gridaccord.results.tables import PROOFS, Row
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord.verification.audits import Auditors, audits
 from gridaccord.verification.completeness import Completeness

@@ -19,8 +19,8 @@ from gridaccord.audit.meter_keys import state_folder
 from gridaccord.audit.orders import waiting_orders
 from gridaccord.audit.run_ledgers import LEDGER
 from gridaccord.member.gateway.store import STORE_FILE, refused_readings
-from gridaccord.results.tables import FOLDER as TABLES
-from gridaccord.results.tables import StoredTables
+from gridaccord.results.table_files import FOLDER as TABLES
+from gridaccord.results.table_files import StoredTables
 from gridaccord.runs.run_folder import COMPLETE
 from gridaccord.web.ledgers import Folder, Json
 from gridaccord_base.errors import GridAccordError

@@ -16,7 +16,7 @@ import pytest
 from gridaccord.report.command import show
 from gridaccord.report.figures import figures
 from gridaccord.report.page import page
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.verdict import Check, Verification
 from tests.gridaccord.results.own_regions import home_with
 from tests.gridaccord.studies.clearing.coupled_tables import coupled_tables, many_areas

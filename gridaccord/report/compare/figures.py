@@ -23,7 +23,7 @@ from gridaccord.report.compare.gains import has_surpluses, regions_with_other_lo
 from gridaccord.report.compare.inputs import Difference, differences
 from gridaccord.report.incidents import read_diagnostics
 from gridaccord.results.overview import read_table, run_overview
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 from gridaccord.runs.run_folder import CASE_FILES, RunFolder, releases_of
 from gridaccord.scenario.codes import STORE_TIME
 from gridaccord.scenario.scenario import read_scenario

@@ -50,18 +50,15 @@ from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.scheduled_tables import production_columns
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers
+from gridaccord.results.table_files import FOLDER, PackedRows, packed_rows, write_rows
 from gridaccord.results.tables import (
     DAY_AHEAD_TABLES,
     FEEDER_DETAILS,
-    FOLDER,
     OPTIONAL_TABLES,
     PRODUCTION,
     TABLES,
-    PackedRows,
     Row,
     is_of_added_site,
-    packed_rows,
-    write_rows,
 )
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord_base.grouping import grouped

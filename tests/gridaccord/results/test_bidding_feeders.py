@@ -20,7 +20,7 @@ from gridaccord.report.households import household_figures
 from gridaccord.results.feeder_outcome import divisions_of
 from gridaccord.results.overview import run_overview
 from gridaccord.results.run_grid import FeederGrid
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.feeder_money import FeederMoneyChecks
 from gridaccord.verification.feeders import DivisionChecks, LetterChecks
 from gridaccord.verification.money import MoneyChecks

@@ -16,7 +16,8 @@ from hypothesis import given
 
 from gridaccord.audit.errors import RunError
 from gridaccord.results.overview import production_totals
-from gridaccord.results.tables import FOLDER, PROOFS, TABLES, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
+from gridaccord.results.tables import PROOFS, TABLES
 from gridaccord.results.whole_grid import join
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.studies.clearing.study import Settings, Study

@@ -3,13 +3,14 @@
 import pyarrow.parquet as pq
 import pytest
 
-from gridaccord.results import tables
-from gridaccord.results.tables import MESSAGES, SCORES, WARNINGS, each_row, write_rows, write_tables
+from gridaccord.results import table_files
+from gridaccord.results.table_files import each_row, write_rows, write_tables
+from gridaccord.results.tables import MESSAGES, SCORES, WARNINGS
 
 
 @pytest.fixture(autouse=True)
 def small_groups(monkeypatch):
-    monkeypatch.setattr(tables, "_GROUP_ROWS", 3)
+    monkeypatch.setattr(table_files, "_GROUP_ROWS", 3)
 
 
 def scores(count):
@@ -18,7 +19,7 @@ def scores(count):
 
 def test_the_few_rows_of_several_chains_share_a_row_group(tmp_path):
     rows = [row for _, row in scores(7)]
-    packed = tables.packed_rows(("scores", [row]) for row in rows[:5])
+    packed = table_files.packed_rows(("scores", [row]) for row in rows[:5])
     assert write_rows(tmp_path, [SCORES], (("scores", row) for row in rows[5:]), packed=packed) == {"scores": 7}
     assert pq.read_metadata(tmp_path / "scores.parquet").num_row_groups == 3
     assert pq.read_table(tmp_path / "scores.parquet")["score"].to_pylist() == [*range(7)]

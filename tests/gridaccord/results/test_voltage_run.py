@@ -11,7 +11,7 @@ from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.interval.validator.changed_grid import changed_grid
 from coordinator.interval.validator.rounding import is_same
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from tests.coordinator.interval.interval_support import IntervalNet
 from tests.coordinator.interval.test_restarts import restart
 from tests.coordinator.interval.tree.support import OPENS_S, curves

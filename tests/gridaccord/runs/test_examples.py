@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.scenario.cases import market_intervals
 from gridaccord.scenario.scenario import Fault, FaultKind, Market, read_scenario
 from gridaccord.studies.clearing.study import Settings, Study

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gridaccord.report.settlements import settlement_figures
-from gridaccord.results.tables import read_tables
+from gridaccord.results.table_files import read_tables
 from tests.gridaccord.runs.support import METERS, PATIENT, of_kind, run, scenario_file
 from tests.gridaccord.runs.test_processes import logged
 from tests.gridaccord.support import gridaccord

@@ -13,7 +13,7 @@ import pytest
 
 from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.results.collect import RunRecord
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.market import MarketChecks
 from tests.actors.cluster.ray_nodes import descendants, end, title, wait
 from tests.gridaccord.runs.support import (

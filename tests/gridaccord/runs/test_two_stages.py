@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.results.tables import read_tables
+from gridaccord.results.table_files import read_tables
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.verification.plans.stores import StoreChecks

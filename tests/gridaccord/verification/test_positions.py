@@ -6,7 +6,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.report.command import create_report
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.money import MoneyChecks
 from gridaccord.verification.plans.market import PositionChecks
 from gridaccord.verification.plans.plans import DayAheadChecks

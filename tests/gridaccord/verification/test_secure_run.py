@@ -9,7 +9,7 @@ from benchmarks.secure_dispatch import excess_after_outages_mw, outage_factors
 from coordinator.interval.statements.schedules import Schedule, Scheduled, ScheduledLosses
 from coordinator.market.outages import NO_OUTAGE_LIMITS
 from gridaccord.report.figures import figures
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.market import MarketChecks
 from gridaccord.verification.money import MoneyChecks
 from tests.coordinator.interval.test_intervals import DAY, offer_all

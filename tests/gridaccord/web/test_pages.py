@@ -17,7 +17,7 @@ from benchmarks.cluster import Cluster
 from coordinator.extensions.contracts.chain import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from gridaccord.audit import verify
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.web import blocks, customers
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT

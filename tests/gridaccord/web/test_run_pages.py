@@ -14,7 +14,7 @@ import yaml
 from coordinator.interval.statements.schedules import Schedule, Scheduled
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, Step, Topic
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.web.funds import Funds
 from gridaccord.web.ledgers import Folder
 from tests.coordinator.extensions.contracts.economy_support import hour

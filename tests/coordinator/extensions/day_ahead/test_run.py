@@ -13,7 +13,7 @@ from coordinator.scheduling.model import Unit
 from gridaccord.report.day_ahead import day_ahead_figures
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.region_history import RegionHistory
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.verification.plans.plans import DayAheadChecks
 from tests.coordinator.extensions.day_ahead.support import DEMAND_MW, scenario_file
 from tests.gridaccord.runs.support import interrupt, of_kind, run

@@ -6,7 +6,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.cli.consortium.grid_file import _rated_w
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from tests.gridaccord.markets.support.random_markets import random_market
