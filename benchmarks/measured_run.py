@@ -32,7 +32,8 @@ from gridaccord.runs.driver import Driver, Run
 from gridaccord.runs.events import Events, Value
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import Devices, Market, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices, Market
 
 KIND = "run"
 CASE = Path(__file__).resolve().parent.parent / "examples" / "rts_gmlc" / "2020-01-27"

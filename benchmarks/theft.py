@@ -33,7 +33,8 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.interval.validator.dispatch import offered, scheduled
 from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import FloatArray
 from topology.case_files import read_case

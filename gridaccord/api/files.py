@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gridaccord.audit.errors import RunError
-from gridaccord.scenario import scenario
+from gridaccord.scenario import reading
+from gridaccord.scenario.scenario import Scenario
 from topology import case_files
 from topology.grid import Case
 
@@ -26,9 +27,9 @@ def read_case(path: AnyPath, *, allow_unread: bool = False) -> Case:
     return case_files.read_case(Path(path), allow_unread=allow_unread)
 
 
-def read_scenario(path: AnyPath) -> scenario.Scenario:
+def read_scenario(path: AnyPath) -> Scenario:
     """Read and check a scenario file."""
-    return scenario.read_scenario(Path(path))
+    return reading.read_scenario(Path(path))
 
 
 def read_tables(run: AnyPath | None = None, *, folder: AnyPath | None = None) -> dict[str, pa.Table]:

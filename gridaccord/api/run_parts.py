@@ -35,7 +35,8 @@ from gridaccord.runs.prepare import PlannedRun, plan_run
 from gridaccord.runs.run_folder import RUNNING, RunFolder
 from gridaccord.runs.seams import parts_of
 from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
-from gridaccord.scenario.scenario import HeldCase, Scenario
+from gridaccord.scenario.case_hashes import HeldCase
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies import resuming
 from gridaccord.studies.parts.inputs import sent_case
 from gridaccord.studies.parts.seams import due_parts

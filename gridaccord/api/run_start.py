@@ -16,7 +16,8 @@ from actors.cluster.sources import code_versions
 from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.runs.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.run_market import stored_case
-from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
 from topology.case_files import regions_file
 

@@ -23,7 +23,8 @@ from gridaccord.audit.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.planning.stated_rules import keeping_rules
 from gridaccord.results.table_files import FOLDER
-from gridaccord.scenario.scenario import FaultKind, Scenario, check_kills, first_organizations
+from gridaccord.scenario.faults import FaultKind, check_kills
+from gridaccord.scenario.scenario import Scenario, first_organizations
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.terminal import show_diagnostics
 from gridaccord_base.combinations import Option

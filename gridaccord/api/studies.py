@@ -23,9 +23,11 @@ from gridaccord.api.sources import case_of, graph_source
 from gridaccord.planning.market import MOST_UNDATED_HOURS, stores_of
 from gridaccord.planning.market_checks import store_aliases
 from gridaccord.planning.stated_rules import keeping_rules
+from gridaccord.scenario.case_hashes import HeldCase
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.packing import plain
-from gridaccord.scenario.scenario import PACE_KEYS, STORE_KEYS, HeldCase, Scenario, resolved_paths
+from gridaccord.scenario.reading import resolved_paths
+from gridaccord.scenario.scenario import PACE_KEYS, STORE_KEYS, Scenario
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
 from gridaccord.simulation.result import StudyInput, StudyResult, finished

@@ -17,7 +17,7 @@ from gridaccord.api.files import new_results_folder
 from gridaccord.cli.task_options import INTERRUPTED, Address, NewFolder, PartDays, Workers
 from gridaccord.results.events import event_diagnostics
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
 from gridaccord.studies.tasks.progress import Progress

@@ -54,6 +54,7 @@ from gridaccord.scenario.cases import (
     with_load_profile,
 )
 from gridaccord.scenario.clock import Clock
+from gridaccord.scenario.faults import FaultKind
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
@@ -65,14 +66,10 @@ from gridaccord.scenario.horizon import (
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
+from gridaccord.scenario.owners import owners_of
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
-from gridaccord.scenario.scenario import (
-    STORE_KEYS,
-    FaultKind,
-    Scenario,
-    owners_of,
-)
+from gridaccord.scenario.scenario import STORE_KEYS, Scenario
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError

@@ -25,11 +25,8 @@ from gridaccord.scenario.cases import (
     tied_inverters,
 )
 from gridaccord.scenario.feeder_keys import tie_line_of
-from gridaccord.scenario.scenario import (
-    DEFAULT_MIN_MARGIN,
-    DEFAULT_WINDOW_PER_MWH,
-    Scenario,
-)
+from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN, Scenario
+from gridaccord.scenario.sections import DEFAULT_WINDOW_PER_MWH
 from gridaccord.scenario.stores import Store
 from gridaccord.scenario.units import HIGHEST_COST_PER_MWH, dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination

@@ -48,12 +48,10 @@ from gridaccord.scenario.cases import (
     SECONDS_PER_HOUR,
     MarketInterval,
 )
+from gridaccord.scenario.faults import Fault
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
     networks_of,
-)
-from gridaccord.scenario.scenario import (
-    Fault,
 )
 from gridaccord.scenario.shares import (
     Responding,

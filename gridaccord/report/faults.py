@@ -9,7 +9,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from gridaccord.scenario.scenario import FaultKind
+from gridaccord.scenario.faults import FaultKind
 
 _MOMENTARY = (FaultKind.KILL_VALIDATORS, FaultKind.KILL_FLEET)
 """A killed process is started again. Any other fault lasts until its recovery, or else to the end of the run."""

@@ -16,7 +16,7 @@ from gridaccord.report.limits import with_outages
 from gridaccord.report.links import both_ways, real_prices
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.run_market import stored_case
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord_base.errors import GridAccordError
 from topology.grid import ELECTRICITY
 

@@ -20,7 +20,7 @@ from gridaccord.figures.overview import Overview
 from gridaccord.figures.totals import totals_of
 from gridaccord.results.table_files import FOLDER
 from gridaccord.results.tables import PRODUCTION, PRODUCTION_FIGURES
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from topology.arrays import FloatArray

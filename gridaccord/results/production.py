@@ -31,7 +31,8 @@ from gridaccord.runs.day_ahead import as_planned
 from gridaccord.runs.grid_changes import with_faults
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.run_market import stored_case, stored_choices, stored_market
-from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from gridaccord_base.errors import GridAccordError
 from topology.dc import DcNetwork

@@ -8,13 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from coordinator.consensus.validators import max_faulty
 from coordinator.market.tree.layout import Groups
 from gridaccord.runs import codes
-from gridaccord.scenario.scenario import (
-    DEFAULT_ORGANIZATIONS,
-    ORGANIZATIONS_MAX,
-    Scenario,
-    feeder_validators,
-    first_organizations,
-)
+from gridaccord.scenario.owners import feeder_validators
+from gridaccord.scenario.scenario import DEFAULT_ORGANIZATIONS, ORGANIZATIONS_MAX, Scenario, first_organizations
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of

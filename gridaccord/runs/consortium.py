@@ -53,7 +53,8 @@ from gridaccord.runs.partitions import waiting_regions
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
-from gridaccord.scenario.scenario import PACE_KEYS, Scenario, owners_of
+from gridaccord.scenario.owners import owners_of
+from gridaccord.scenario.scenario import PACE_KEYS, Scenario
 from gridaccord.scenario.stores import Store
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.grouping import grouped

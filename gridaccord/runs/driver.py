@@ -38,7 +38,8 @@ from gridaccord.runs.network import CATCH_UP_S, Network
 from gridaccord.runs.partitions import cut_off_throughout, silent_in
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.turns import Turns, arrived_letters
-from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
+from gridaccord.scenario.faults import LASTING, OUTAGES, Fault, FaultKind, faults_at
+from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.text import some_of

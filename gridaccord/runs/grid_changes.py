@@ -12,8 +12,8 @@ from coordinator.interval.validator.changed_grid import lines_of
 from gridaccord.planning.market_model import ScenarioMarket
 from gridaccord.planning.schedules.outages import with_outages
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.faults import OUTAGES, Fault, FaultKind
 from gridaccord.scenario.horizon import switches_between_regions
-from gridaccord.scenario.scenario import OUTAGES, Fault, FaultKind
 from topology.ac.feeder_switching import branches_of, buses_behind_heads
 from topology.ac.feeders import market_network, with_reactive_of
 from topology.bidding_feeders import BiddingFeeder, feeder_parts

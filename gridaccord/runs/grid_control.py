@@ -20,7 +20,7 @@ from gridaccord.runs.congested_balance import FreeUnit, avoid_overloads
 from gridaccord.runs.events import Events
 from gridaccord.runs.merit_order import Areas, Injector, Link, balance
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord.scenario.faults import Fault, FaultKind
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray, component_labels

@@ -17,7 +17,8 @@ from coordinator.market.tree.layout import (
     region_outlines,
 )
 from gridaccord.runs import codes
-from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties, tree_of
+from gridaccord.scenario.faults import OUTAGES, meters_ties
+from gridaccord.scenario.scenario import Scenario, tree_of
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError

@@ -14,7 +14,8 @@ from gridaccord.runs import codes
 from gridaccord.runs.committees import Committees
 from gridaccord.runs.events import Events
 from gridaccord.runs.partitions import Partition
-from gridaccord.scenario.scenario import PACE_KEYS, Fault, FaultKind, Scenario
+from gridaccord.scenario.faults import Fault, FaultKind
+from gridaccord.scenario.scenario import PACE_KEYS, Scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import some_of, suggestion

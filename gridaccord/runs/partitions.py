@@ -9,7 +9,7 @@ from coordinator.consensus.validators import quorum
 from coordinator.market.tree.layout import TOP
 from gridaccord.runs.committees import Committees
 from gridaccord.runs.groups import can_begin
-from gridaccord.scenario.scenario import Fault, FaultKind, faults_at
+from gridaccord.scenario.faults import Fault, FaultKind, faults_at
 
 
 class Partition:

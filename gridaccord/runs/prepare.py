@@ -60,7 +60,8 @@ from gridaccord.runs.simulated import founding
 from gridaccord.runs.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.scenario import FaultKind, Scenario
+from gridaccord.scenario.faults import FaultKind
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.stores import Store
 from gridaccord.simulation.budget_planning import binding_budget_doubts
 from gridaccord.simulation.cycles import with_closed_cycles

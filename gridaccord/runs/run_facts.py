@@ -23,7 +23,8 @@ from gridaccord.audit.run_ledgers import ChainFile, open_view
 from gridaccord.runs.committees import Committees
 from gridaccord.runs.partitions import cut_off_in, killed_feeders_in, silent_in
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import Fault, FaultKind, Scenario
+from gridaccord.scenario.faults import Fault, FaultKind
+from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.stamps import Format

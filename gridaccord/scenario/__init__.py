@@ -10,7 +10,12 @@ pypsa_plan     warns if a market differs from the one for which PyPSA has planne
 feeder_keys    the YAML keys of the feeders that a scenario attaches, and the names of their copies
 feeder_profiles  brings the profiles of a feeder's file to the days and intervals of a case
 feeders        hangs the copies of these files on a case
+sections       the YAML keys of `devices`, `load_profile`, `forecast_errors`, `strategies` and `market`
+faults         the kinds of faults, and their YAML keys
+case_hashes    the hashes that identify a case, in files or in memory
 scenario       the keys of a scenario file
+reading        reads a scenario's file, and resolves its paths
+owners         the organizations that own each region's resources, and that validate feeders
 cases          the intervals of a case, with the demand and the offers in each
 horizon        fits the intervals of a case to devices and to chains, and gives the network of each
 saved          the operating point that a file has saved, as a market for the smallest redispatch

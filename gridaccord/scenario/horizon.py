@@ -12,7 +12,7 @@ from itertools import groupby
 from math import gcd, isclose
 
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord.scenario.faults import Fault, FaultKind
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.dc import DcNetwork, build_dc_network

@@ -21,7 +21,7 @@ from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.tree.layout import Tree
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
+from gridaccord.scenario.sections import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation import money
 from topology.grid import Grid
 from topology.pickup import NO_LOSSES_AT_HEADS, LossesAtHeads, Responder

@@ -24,7 +24,7 @@ from gridaccord.runs.run_market import stored_case, stored_market
 from gridaccord.runs.stored_diagnostics import Origin, store_diagnostics
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord.simulation.ac_check import ac_dispatch
 from gridaccord.verification.security import RunSecurity
 from topology.ac.check import AcCheck

@@ -10,7 +10,7 @@ import pytest
 
 from docs.generators import keys
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
-from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord.scenario.faults import Fault, FaultKind
 from gridaccord.strictness import all_codes
 from tests.docs.pages import DOCS, ROOT
 from tests.gridaccord.support import gridaccord

@@ -12,7 +12,7 @@ from actors.fleet.errors import FleetError
 from actors.fleet.production import stored_price
 from gridaccord.planning.market import market_of
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord.scenario.stores import ChpPlant
 from gridaccord.studies.clearing.study import Settings, Study
 from gridaccord.studies.sweep import combinations

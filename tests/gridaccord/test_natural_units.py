@@ -10,7 +10,7 @@ from coordinator.node.setup.interval_settings import IntervalSettings
 from coordinator.node.setup.roles import ChainSettlement
 from coordinator.settings.contract_file import ContractTerms
 from gridaccord.cli.consortium.contents import encode_change, encode_content
-from gridaccord.scenario.scenario import Market
+from gridaccord.scenario.sections import Market
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised

@@ -20,7 +20,7 @@ from gridaccord import GridAccordError, read_scenario, read_tables
 from gridaccord.member.gateway.store import Store
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario import scenario
+from gridaccord.scenario import sections
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
 from gridaccord_base.identities import counted_settings
@@ -29,10 +29,10 @@ from tests.releases.stored import contents, read_json
 
 
 def test_a_new_key_counts_only_where_it_is_set():
-    class Devices(scenario.Devices):
+    class Devices(sections.Devices):
         added: int = 7
 
-    before = counted_settings(scenario.Devices())
+    before = counted_settings(sections.Devices())
     assert counted_settings(Devices()) == counted_settings(Devices(added=7)) == before
     assert counted_settings(Devices(added=8)) == {**before, "added": 8}
 

@@ -19,7 +19,8 @@ from coordinator.scheduling.model import Unit, UnitPlan
 from gridaccord.planning.schedules.inputs import SECONDS_PER_DAY, committed_units
 from gridaccord.planning.schedules.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
-from gridaccord.scenario.scenario import ForecastErrors, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import ForecastErrors
 from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray, IntArray

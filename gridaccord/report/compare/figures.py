@@ -26,7 +26,7 @@ from gridaccord.results.overview import read_table, run_overview
 from gridaccord.results.table_files import FOLDER
 from gridaccord.runs.run_folder import CASE_FILES, RunFolder, releases_of
 from gridaccord.scenario.codes import STORE_TIME
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord.studies.adequacy.folder import AdequacyFolder, adequacy_with_warnings
 from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.codes import UNVERIFIED_RUN

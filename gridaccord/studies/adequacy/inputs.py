@@ -20,7 +20,8 @@ from gridaccord.refusals import WITHOUT_PYPSAS_PLAN, refuse
 from gridaccord.scenario import codes as market_codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
-from gridaccord.scenario.scenario import SEARCH_KEYS, SIZING_KEYS, STORE_KEYS, Devices, Market, Scenario
+from gridaccord.scenario.scenario import SEARCH_KEYS, SIZING_KEYS, STORE_KEYS, Scenario
+from gridaccord.scenario.sections import Devices, Market
 from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.year import Year

@@ -17,7 +17,8 @@ from coordinator.scheduling.stage import Say, quiet
 from coordinator.settings.security import PriceReference
 from gridaccord.planning.market import relaxes_minimums
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
+from gridaccord.scenario.scenario import LOOK_AHEAD_H, Scenario
+from gridaccord.scenario.sections import DEFAULT_WINDOW_PER_MWH, Devices, Market
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.outcome import ClearedOutcome

@@ -22,7 +22,8 @@ from actors.cluster.address import OWN_CLUSTER, is_own_cluster
 from actors.cluster.machines import disk
 from coordinator.scheduling.stage import Say
 from gridaccord.figures.columns import Column
-from gridaccord.scenario.scenario import HeldCase, Scenario
+from gridaccord.scenario.case_hashes import HeldCase
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.parts.inputs import sent_case
 from gridaccord.studies.sweep.columns import DIAGNOSTICS, OWN_COLUMNS, TOTALS
 from gridaccord.studies.sweep.combinations import Combination

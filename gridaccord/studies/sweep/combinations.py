@@ -22,7 +22,9 @@ from typing import Annotated, Any, Protocol
 from pydantic import BaseModel, Field, JsonValue, ValidationError
 
 from gridaccord.scenario.packing import class_path, plain
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
+from gridaccord.scenario.reading import read_scenario, resolved_paths
+from gridaccord.scenario.scenario import MARKET_KEYS, Scenario
+from gridaccord.scenario.sections import DEFAULT_WINDOW_PER_MWH
 from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
 from gridaccord.strictness import AcceptedCodes
 from gridaccord.studies.parts.inputs import market_identity, rule_identity

@@ -15,13 +15,14 @@ import ray
 from actors.backends import ray_backend
 from actors.backends.ray_backend import RayBackend
 from actors.cluster.connection import confined_to_machine, forking_beside_grpc
+from actors.cluster.settings import Cluster
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.results.run_grid import open_run
 from gridaccord.runs.driver import Driver
 from gridaccord.runs.events import Events, Value
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import Cluster, read_scenario
+from gridaccord.scenario.reading import read_scenario
 from tests.actors.cluster.ray_nodes import ENVIRONMENT, WITHIN_S, ray_nodes
 from tests.gridaccord.runs.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
 from tests.gridaccord.support import folder_that_hides_modules

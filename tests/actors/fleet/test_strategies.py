@@ -14,7 +14,7 @@ from actors.fleet.resources import Resources
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day
 from tests.actors.fleet.support import plan

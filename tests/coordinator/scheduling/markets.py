@@ -7,7 +7,8 @@ from dataclasses import replace
 from gridaccord.planning.market import market_of
 from gridaccord.planning.schedules.inputs import region_days
 from gridaccord.planning.schedules.planning import planned_day
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from topology.varying import varied_grid
 
 M = 10**6

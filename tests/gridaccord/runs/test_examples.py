@@ -11,7 +11,9 @@ import pytest
 
 from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.scenario.scenario import Fault, FaultKind, Market, read_scenario
+from gridaccord.scenario.faults import Fault, FaultKind
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.sections import Market
 from gridaccord.studies.clearing.study import Settings, Study
 from gridaccord.studies.sweep import combinations
 from gridaccord.studies.sweep.market_day import run_day

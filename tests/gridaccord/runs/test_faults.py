@@ -9,7 +9,7 @@ from actors.regions.region_gateway import RegionGateway
 from gridaccord.runs.consortium import with_patience
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import _TARGETS, Fault, FaultKind
+from gridaccord.scenario.faults import _TARGETS, Fault, FaultKind
 from tests.gridaccord.runs.support import METERS, events, interrupt, scenario_file
 from tests.gridaccord.support import gridaccord
 

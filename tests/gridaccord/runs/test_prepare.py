@@ -11,13 +11,16 @@ from pathlib import Path
 
 import pytest
 
+from actors.cluster.settings import Cluster
 from coordinator.ledger.formats.column import Column
 from coordinator.ledger.machine.readings import READING_LIMITS, ReadingRules, check_times
 from coordinator.node.setup.consortium import DeviceSettings
 from gridaccord.planning.market import market_of
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import Cluster, Devices, Fault, FaultKind, Scenario
+from gridaccord.scenario.faults import Fault, FaultKind
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import pglib, two_buses
 from topology.case_files import read_case

@@ -9,7 +9,8 @@ from coordinator.extensions.contracts.terms import Terms
 from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.runs.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case

@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.scenario.scenario import Fault, FaultKind, Scenario, faults_at, read_scenario
+from gridaccord.scenario.faults import Fault, FaultKind, faults_at
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import two_buses
 

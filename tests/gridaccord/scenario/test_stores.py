@@ -15,7 +15,9 @@ from actors.fleet.storage import check_store
 from coordinator.interval.statements.topics import Interval
 from gridaccord import Study
 from gridaccord.planning.market import ScenarioMarket, market_of
-from gridaccord.scenario.scenario import STORE_KEYS, Strategy, read_scenario
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import STORE_KEYS
+from gridaccord.scenario.sections import Strategy
 from gridaccord.scenario.stores import Battery, HeatPump, OwnStore, Store, Vehicle
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.studies.sweep import combinations
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import ROOT, hour

@@ -26,7 +26,7 @@ from gridaccord.member.gateway.bidding.stores import RealStore
 from gridaccord.member.gateway.bidding.strategy import GuardedStrategy
 from gridaccord.member.gateway.bidding.units import ROUNDING_W, Bid, PlannedUnit
 from gridaccord.member.gateway.store import Failure
-from gridaccord.scenario.scenario import with_code
+from gridaccord.scenario.reading import with_code
 
 _NOTHING = Curve(0, ())
 _WEATHER_KINDS = ("wind", "solar", "pv")

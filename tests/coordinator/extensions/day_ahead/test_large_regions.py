@@ -28,7 +28,7 @@ from gridaccord.runs import day_ahead
 from gridaccord.runs.consortium import with_patience
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import Fault
+from gridaccord.scenario.faults import Fault
 from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.extensions.day_ahead.support import scenario_file
 from tests.coordinator.extensions.day_ahead.test_region import STEAM, M, planning_region, register

@@ -28,7 +28,7 @@ from gridaccord.cli.consortium.grid_file import ReactiveEntry
 from gridaccord.planning.market import ScenarioMarket, market_of
 from gridaccord.planning.schedules.look_ahead import looking_ahead
 from gridaccord.runs.day_ahead import make_plans
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from tests.coordinator.extensions.day_ahead.support import scenario_file
 from tests.gridaccord.markets.support.payers import triangle
 from tests.gridaccord.markets.support.secured_cases import written

@@ -14,7 +14,8 @@ from gridaccord.cli import clear as command
 from gridaccord.runs import consortium
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
-from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Devices, Market, Scenario
+from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Scenario
+from gridaccord.scenario.sections import Devices, Market
 from gridaccord.simulation import simulation
 from gridaccord.studies.clearing import study
 from gridaccord.studies.sweep.sweeping import run_combination

@@ -6,7 +6,7 @@ import yaml
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.reading import read_scenario
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised
 

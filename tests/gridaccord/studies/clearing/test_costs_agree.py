@@ -16,7 +16,8 @@ from scipy.optimize import linprog
 from coordinator.market.errors import OfferError
 from gridaccord.planning.market import market_of
 from gridaccord.scenario.cases import interval_offers, market_intervals
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord, hour, two_buses

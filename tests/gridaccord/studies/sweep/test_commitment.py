@@ -2,7 +2,8 @@
 
 import pytest
 
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.exchange import ExchangeKind

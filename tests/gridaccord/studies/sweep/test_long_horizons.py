@@ -14,7 +14,8 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from gridaccord.planning.market import market_of
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.scenario.stores import Battery, Vehicle
 from gridaccord.studies.sweep import foresight as module
 from tests.gridaccord.support import two_buses

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.sections import Devices
 from gridaccord.scenario.stores import Battery, Vehicle
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import Study
