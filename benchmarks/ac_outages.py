@@ -25,7 +25,7 @@ import gridaccord
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
 from gridaccord.scenario.saved import at_saved_point
 from gridaccord.studies.clearing.saved import check_saved_point
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 
 _CASES = "case4gs,case5,case6ww,case9,case14,case24_ieee_rts,case30,case_ieee30,case39,case57,case118"
 _PEER = Path(__file__).parent / "peers/outages_with_pandapower.py"

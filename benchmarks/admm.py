@@ -48,9 +48,8 @@ from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MICRO, StepTable
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W
 from topology.regions import Interconnection, RegionCut, RegionGrid, cut_network, regions_automatic
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 COST_LIMIT = 1e-4
 COPY_LIMIT_MW = 0.1

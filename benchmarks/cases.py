@@ -25,8 +25,8 @@ from benchmarks.books import offers_from_costs
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MarketRules, Offer, TabulatedBook, build_book, tabulate
-from topology.dc import Convention, build_dc_network
-from topology.grid import Case
+from topology.dc_builder import build_dc_network
+from topology.grid import Case, Convention
 from topology.matpower import read_matpower
 from topology.units import watts
 

@@ -14,7 +14,8 @@ import scipy.sparse as sp
 from benchmarks.secure_dispatch import Reference, excess_after_outages_mw, outage_factors
 from coordinator.market.clearing import Problem
 from topology.arrays import FloatArray
-from topology.dc import RESISTANCE_BITS, UNLIMITED_W
+from topology.dc import RESISTANCE_BITS
+from topology.units import UNLIMITED_W
 
 _UNIT_W = 1e8
 _MW_PER_UNIT = 100

@@ -38,7 +38,7 @@ from coordinator.market.offers import MarketRules, build_book, tabulate
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.studies.clearing.saved import check_saved_point
 from topology.arrays import FloatArray
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Case, Grid, Ratings, load_name
 from topology.matpower.reading import read_tables
 from topology.units import W_PER_MW, watts

@@ -32,7 +32,8 @@ from coordinator.market.coupling.session import CouplingSession, Outcome, combin
 from coordinator.market.offers import MICRO, MarketRules, OfferBook, build_book, tabulate
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.matpower import read_matpower
 from topology.regions import RegionCut, cut_network, regions_automatic
 from topology.units import W_PER_MW, watts

@@ -25,7 +25,8 @@ from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_in
 from gridaccord.studies.clearing.study import Settings, Study
 from topology.arrays import FloatArray, IntArray
 from topology.case_files import read_case
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.units import W_PER_MW
 
 KIND = "pypsa"

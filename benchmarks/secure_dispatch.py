@@ -15,7 +15,8 @@ from scipy.optimize import linprog
 
 from coordinator.market.clearing import Problem
 from topology.arrays import FloatArray, IntArray
-from topology.dc import RESISTANCE_BITS, UNLIMITED_W, DcNetwork
+from topology.dc import RESISTANCE_BITS, DcNetwork
+from topology.units import UNLIMITED_W
 
 _MW = 1e6
 _BROKEN_MW = 1e-5

@@ -36,7 +36,9 @@ from coordinator.market.clearing import Problem
 from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
 from coordinator.market.offers import MICRO
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import DcNetwork, build_dc_network, splitting_branches
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
+from topology.islanding import splitting_branches
 from topology.regions import cut_network, regions_automatic
 from topology.units import W_PER_MW
 

@@ -38,7 +38,7 @@ from gridaccord.scenario.sections import Devices
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import FloatArray
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import RegionCut, cut_network
 
 EXAMPLE = Path(__file__).parents[1] / "examples" / "rts_gmlc" / "2020-01-27"

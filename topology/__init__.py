@@ -17,7 +17,12 @@ varying       the quantities that may vary in time, the case of one interval, an
 validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
 pickup        the rule by which units replace the power that an outage takes from their island
-dc            the linear (DC) power flow model in integers
+feeder_model  the AC model of a feeder in integers, with its tap changers and inverters
+outages       the outages that `security` selects, and the limits that hold after them
+factorization  a sparse solver that can be sent to another process
+dc            the linear (DC) power flow model in integers, and its transfer factors (PTDF)
+dc_builder    builds that model from a grid
+islanding     finds the lines and outages that would split a grid
 shifters      gives a phase shifter a link, so that the market can choose its angle
 load_sites    gives the loads at a feeder's bus a site of their own, so that they have their own price
 terminals     gives a unit or a link a branch of its own, so that the market can secure its outage

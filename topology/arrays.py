@@ -7,6 +7,11 @@ IntArray = npt.NDArray[np.int64]
 FloatArray = npt.NDArray[np.float64]
 BoolArray = npt.NDArray[np.bool_]
 ComplexArray = npt.NDArray[np.complex128]
+NO_INTEGERS = np.zeros(0, dtype=np.int64)
+
+
+def integers(values: object) -> IntArray:
+    return np.array(list(values), dtype=np.int64)  # type: ignore[call-overload]
 
 
 def sums_by(group: IntArray, values: IntArray, size: int) -> IntArray:

@@ -21,9 +21,9 @@ from functools import cached_property
 import numpy as np
 import scipy.sparse as sp
 
-from topology.arrays import FloatArray, IntArray
-from topology.dc import component_labels, factorized
+from topology.arrays import FloatArray, IntArray, component_labels
 from topology.errors import GridError
+from topology.factorization import factorized
 from topology.regions import Interconnection, RegionGrid
 
 

@@ -12,9 +12,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from topology.arrays import BoolArray, IntArray
-from topology.dc import DcNetwork, JointOutage, SplitRule, component_labels, outages_by_name, splitting_lines
+from topology.arrays import BoolArray, IntArray, component_labels
+from topology.dc import DcNetwork
 from topology.grid import Grid, Terminal
+from topology.islanding import splitting_lines
+from topology.outages import JointOutage, SplitRule, outages_by_name
 from topology.pickup import stays_supplied
 from topology.units import W_PER_MW
 

@@ -9,7 +9,8 @@ The first half carries the whole flow, so it keeps the id, the ratings, the resi
 The angle across both halves is `x * flow - x / 2 * link_flow`, so the link acts as a shift of `-x / 2 * link_flow`.
 This also holds after an outage. If the branch itself fails, the link's power only circles through the second half.
 
-A grid gets only the inner buses, after any terminals. `topology.dc` adds the rest, and results leave all of it out.
+A grid gets only the inner buses, after any terminals. `topology.dc_builder` adds the rest.
+Results leave all of it out.
 """
 
 from __future__ import annotations
@@ -23,8 +24,9 @@ import numpy as np
 from gridaccord_base.diagnostics import Diagnostic
 from topology import codes
 from topology.arrays import FloatArray
-from topology.dc import DcNetwork, splitting_branches
+from topology.dc import DcNetwork
 from topology.grid import Grid, Terminal
+from topology.islanding import splitting_branches
 
 _SPARE_DEG = 0.25
 """Other losses change the flows a little, and with them the angle that a limit needs."""

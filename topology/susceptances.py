@@ -1,4 +1,4 @@
-"""Fits the susceptances of a grid into the range that the integer model can certify. `topology.dc` calls this module.
+"""Fits the susceptances of a grid into the range that the integer model can certify. `dc_builder` calls this module.
 
 Angles are integers, so a very strong branch, such as a bus coupler, cannot express its flow to the watt. Very weak
 branches need larger angles than a certificate allows. Ordinary grids have neither problem, and stay as they are.

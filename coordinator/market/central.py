@@ -45,7 +45,8 @@ from coordinator.market.sites import (
 )
 from coordinator.market.voltages import Voltages
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.units import UNLIMITED_W
 
 MAXIMUM_ROUNDS = 60
 UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"

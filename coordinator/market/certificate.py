@@ -68,7 +68,7 @@ from coordinator.market.near_bounds import misplaced_w, priced_bound_w
 from coordinator.market.offers import MICRO, Objective, StepKind
 from coordinator.market.sites import price_at_sites
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 ANGLE_BOX_RAD = 256
 """The largest angle that a clearing may have. The gap's allowance for rounded prices is proportional to it."""

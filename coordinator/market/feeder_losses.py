@@ -14,8 +14,8 @@ import numpy as np
 from coordinator.market.fixed_point import scaled
 from coordinator.market.voltages import Voltages
 from topology.arrays import IntArray
-from topology.dc import PU_BITS, SHUNT_BITS, UNLIMITED_W, Feeder
-from topology.units import RATIO_BITS
+from topology.feeder_model import PU_BITS, SHUNT_BITS, Feeder
+from topology.units import RATIO_BITS, UNLIMITED_W
 
 _HEAD = -1
 """Stands for the bus of an end that bears nothing, so that it equals no position."""

@@ -29,8 +29,8 @@ from coordinator.market.fixed_point import (
 from coordinator.market.near_bounds import priced_bound_w
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors
-from topology.units import LARGEST_WEIGHT
+from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
+from topology.units import LARGEST_WEIGHT, UNLIMITED_W
 
 ROWS_AT_ONCE = 64
 Bounds = tuple[IntArray, IntArray]

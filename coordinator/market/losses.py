@@ -45,7 +45,8 @@ from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, Withdr
 from coordinator.market.offers import MarketRules
 from coordinator.market.voltages import Voltages
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
-from topology.dc import RESISTANCE_BITS, UNLIMITED_W, DcNetwork
+from topology.dc import RESISTANCE_BITS, DcNetwork
+from topology.units import UNLIMITED_W
 
 TOLERANCE_PER_MILLE = 15
 _AVERAGED_PASSES = 4

@@ -16,7 +16,7 @@ from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.flowgate_program import POWER_UNIT_W
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 BOXES_W = tuple(4.0 * 8**power for power in range(9))
 """The half-widths of the boxes to try, from the smallest. A larger box holds the optimum if the guide is poorer."""

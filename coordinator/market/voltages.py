@@ -50,18 +50,9 @@ from topology.ac.feeder_state import BusPower, Tracker
 from topology.ac.newton import NoSolutionError
 from topology.ac.set_points import FeederSteps, set_points_var
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import (
-    CURRENT,
-    PU_BITS,
-    UNLIMITED_W,
-    Control,
-    DcNetwork,
-    Feeder,
-    Inverter,
-    PowerTransferFactors,
-    Settings,
-)
-from topology.units import RATIO_BITS
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.feeder_model import CURRENT, PU_BITS, Control, Feeder, Inverter, Settings
+from topology.units import RATIO_BITS, UNLIMITED_W
 
 WITH_RESERVE = ", with a reserve"
 """Ends the name of a limit whose row may be narrower than its bound."""

@@ -67,7 +67,7 @@ from coordinator.scheduling.turn import Say as Say
 from coordinator.scheduling.turn import quiet as quiet
 from coordinator.scheduling.turn.deciding import dispatch
 from coordinator.scheduling.turn.reading import blaming
-from topology.dc import Feeder
+from topology.feeder_model import Feeder
 from topology.grid import AFTER_OUTAGE
 
 MOST_REHEARSALS = 6

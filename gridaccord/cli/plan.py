@@ -34,7 +34,7 @@ from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.json_text import json_text
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Grid
 
 

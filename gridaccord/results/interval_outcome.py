@@ -49,12 +49,13 @@ from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_cha
 from topology.ac.feeder_proof import Witness
 from topology.ac.feeder_rows import Row
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Settings
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.feeder_model import Settings
 from topology.grid import offering_site
 from topology.kron import KronReduction
 from topology.pickup import NO_SHARES, LossesAtHeads, Responder, Shares
 from topology.regions import RegionGrid
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 RULES = MarketRules()
 _BINDING_EUR_PER_MWH = 1e-6

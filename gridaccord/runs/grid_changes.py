@@ -17,7 +17,8 @@ from gridaccord.scenario.horizon import switches_between_regions
 from topology.ac.feeder_switching import branches_of, buses_behind_heads
 from topology.ac.feeders import market_network, with_reactive_of
 from topology.bidding_feeders import BiddingFeeder, feeder_parts
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, ControllableLink, Grid
 from topology.series import Key

@@ -25,7 +25,8 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray, component_labels
 from topology.composites import BACK
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import feeder_resource
 from topology.regions import tie_name
 from topology.units import W_PER_MW, watts

@@ -23,7 +23,7 @@ from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.bidding_feeders import BiddingFeeder, upper_network
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Grid
 from topology.regions import RegionCut, cut_network

@@ -15,7 +15,8 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.faults import Fault, FaultKind
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Case, ControllableLink, Grid
 from topology.series import DISCOUNT, STORE_HOURS, WEIGHT, Key, Series
 from topology.varying import QUANTITIES, of_network, varied_grid

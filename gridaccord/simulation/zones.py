@@ -22,7 +22,8 @@ from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.flow_based import Domain, FlowRules, first_of
 from topology.arrays import FloatArray, IntArray
 from topology.composites import LOSSES
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import ELECTRICITY, Branch, ControllableLink, Grid, Interface
 from topology.units import W_PER_MW
 

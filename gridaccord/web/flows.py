@@ -18,10 +18,9 @@ from coordinator.node.setup.home import INTERCONNECTION
 from coordinator.node.setup.interval_files import terms_folder
 from gridaccord.web.ledgers import Json, OpenLedger
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import UNLIMITED_W
 from topology.region_files import read_interconnection
 from topology.regions import Interconnection, link_name
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 _ANGLE_PER_RAD = 2**40
 _Tie = tuple[float, float | None]

@@ -7,7 +7,7 @@ from benchmarks.price_range import payment_range
 from coordinator.market.central import solve_central_flowgates
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid
 from topology.units import W_PER_MW
 

@@ -27,7 +27,7 @@ from tests.coordinator.extensions.contracts.test_contracts import TARIFF
 from tests.coordinator.ledger.support import MILLION, TIME_MS
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Bus, Grid
 
 

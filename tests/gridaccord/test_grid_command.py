@@ -20,7 +20,7 @@ from gridaccord.cli.consortium.grid_file import ChangeFile
 from tests.gridaccord.support import JANUARY, ROOT, Ran, gridaccord
 from tests.support.diagnostics import raised
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Ratings
 from topology.regions import cut_network, regions_by_area
 from topology.varying import varied_grid

@@ -12,7 +12,7 @@ from scipy.optimize import linprog
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from tests.support.random_grids import Market
 from topology.composites import Mix, mix
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import INSIDE, Branch, Bus, ControllableLink, Converter, Grid, Output, Ratings, Resource
 from topology.units import watts
 

@@ -20,7 +20,7 @@ from coordinator.market.coupling.wire import HUB
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.support.random_grids import Market
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, ControllableLink, Grid, Ratings
 
 MW = 1_000_000

@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, ControllableLink, Grid, Ratings
 from topology.regions import RegionCut, cut_network
 

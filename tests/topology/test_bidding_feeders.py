@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from topology.bidding_feeders import BiddingFeeder, bidding_feeders, feeder_parts, upper_network
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, Bus, ControllableLink, Grid, Interface, NamedOutage, Ratings
 

@@ -12,10 +12,11 @@ from hypothesis import given, settings
 
 from tests.support.random_grids import Recipe, integers, make_market, recipes
 from topology.arrays import FloatArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, build_dc_network
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, Bus, ControllableLink, Grid, Ratings
-from topology.units import watts
+from topology.units import UNLIMITED_W, watts
 
 MW = 1_000_000
 

@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 from tests.topology.test_dc import chain
 from topology.arrays import FloatArray
-from topology.dc import PowerTransferFactors, build_dc_network
+from topology.dc import PowerTransferFactors
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Grid
 from topology.kron import BoundaryImpedance, KronReduction

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from tests.support.carriers import carrier_market
 from tests.support.random_grids import Recipe, make_market, recipes
-from topology.dc import UNLIMITED_W, Conversions, DcNetwork
+from topology.dc import Conversions, DcNetwork
 from topology.errors import GridError
 from topology.region_files import (
     check_same_cut,
@@ -29,6 +29,7 @@ from topology.region_files import (
     read_region,
 )
 from topology.regions import Interconnection, RegionCut, RegionGrid
+from topology.units import UNLIMITED_W
 
 
 def same(left: Any, right: Any) -> bool:

@@ -13,7 +13,8 @@ from tests.support.carriers import carrier_market
 from tests.support.random_grids import Recipe, make_market, recipes
 from tests.topology.test_dc import chain
 from topology.composites import mix
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Branch, Bus, ControllableLink, Converter, Grid, Output, Resource
 from topology.regions import cut_network, regions_automatic, regions_by_area, regions_from_file

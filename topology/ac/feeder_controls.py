@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 
 from topology.ac.circuit import Circuit
-from topology.dc import PER_POSITION, PU_BITS, Control, Feeder, Inverter, Settings, Tap
+from topology.feeder_model import PER_POSITION, PU_BITS, Control, Feeder, Inverter, Settings, Tap
 from topology.grid import Grid, ReactiveData, TapChanger, UnitData, offering_site
 from topology.units import watts
 

@@ -12,7 +12,7 @@ from topology.ac.circuit import Circuit
 from topology.ac.feeder_loads import beyond_watt, dependent_va
 from topology.ac.newton import NoSolutionError, Solution, solve
 from topology.arrays import ComplexArray, FloatArray, IntArray
-from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
+from topology.feeder_model import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
 from topology.grid import UnitData
 from topology.units import RATIO_BITS, W_PER_MW
 

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from topology.arrays import FloatArray
-from topology.dc import Feeder
+from topology.feeder_model import Feeder
 from topology.grid import Bus, LoadModel, ReactiveData
 from topology.units import RATIO_BITS, W_PER_MW
 

@@ -39,7 +39,7 @@ from topology.ac.feeder_rows import (
 )
 from topology.ac.feeder_state import PLAUSIBLE_PU, BusPower, Tracker
 from topology.arrays import ComplexArray, IntArray
-from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder, Settings
+from topology.feeder_model import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder, Settings
 from topology.units import RATIO_BITS
 
 _Exact = NDArray[Any]

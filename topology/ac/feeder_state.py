@@ -12,7 +12,7 @@ from topology.ac.controllers import VoltageCurves
 from topology.ac.feeder_flow import ONE_PU, FeederFlow, Watts
 from topology.ac.newton import NoSolutionError, Solution
 from topology.arrays import FloatArray, IntArray
-from topology.dc import Control, Feeder, Settings
+from topology.feeder_model import Control, Feeder, Settings
 from topology.units import W_PER_MW
 
 PLAUSIBLE_PU = 0.375

@@ -10,7 +10,7 @@ import numpy as np
 
 from topology.ac.feeders import hanging_parts
 from topology.arrays import IntArray
-from topology.dc import Feeder
+from topology.feeder_model import Feeder
 
 Admittances = tuple[int, int, int, int, int, int]
 """The real and the imaginary part of a branch's `series_va`, `end_fine` and `turns`, as in `Feeder`."""

@@ -18,20 +18,11 @@ from topology.ac.circuit import Circuit
 from topology.ac.feeder_controls import controlled_names, inverters_of, taps_of
 from topology.ac.feeder_loads import load_model_of
 from topology.ac.power_flow import MOST_VAR_PER_W, controls, demand_mvar, netted_loads, with_netted_loads
-from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
-from topology.dc import (
-    FEEDER_LIMIT,
-    PU_BITS,
-    SHUNT_BITS,
-    UNLIMITED_W,
-    DcNetwork,
-    Feeder,
-    Inverter,
-    build_dc_network,
-    component_labels,
-    flow_limits_w,
-)
+from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray, component_labels
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network, flow_limits_w
 from topology.errors import GridError
+from topology.feeder_model import FEEDER_LIMIT, PU_BITS, SHUNT_BITS, Feeder, Inverter
 from topology.grid import (
     ELECTRICITY,
     LOAD_SITE,
@@ -49,7 +40,7 @@ from topology.grid import (
 )
 from topology.lost_infeed import with_splitting_outages
 from topology.terminals import without_terminals
-from topology.units import RATIO_BITS, W_PER_MW, watts
+from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW, watts
 
 _SMALL_MVAR = 10.0
 """A generator with at most this much reactive power cannot hold the voltage against the grid that it hangs on."""

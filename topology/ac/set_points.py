@@ -16,7 +16,7 @@ from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_rows import Point
 from topology.ac.feeder_state import BusPower, Tracker
 from topology.arrays import FloatArray, IntArray
-from topology.dc import CURRENT, PER_POSITION
+from topology.feeder_model import CURRENT, PER_POSITION
 from topology.units import RATIO_BITS
 
 _USUAL_PER_MWH = 100.0

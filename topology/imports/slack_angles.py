@@ -13,7 +13,8 @@ import scipy.sparse as sp
 from topology import codes
 from topology.account import Account, Use
 from topology.arrays import FloatArray
-from topology.dc import build_dc_network, factorized
+from topology.dc_builder import build_dc_network
+from topology.factorization import factorized
 from topology.grid import Case, Grid
 from topology.units import W_PER_MW
 

@@ -12,12 +12,13 @@ from typing import NamedTuple
 import numpy as np
 
 from topology.arrays import FloatArray
-from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import ELECTRICITY, Branch, Bus, Case, Grid
 from topology.pypsa.auxiliary import ANGLE, FLOW, INTERFACE, UNLIMITED_DEG, UNLIMITED_MW
 from topology.pypsa.elements import AUXILIARY
 from topology.pypsa.export_rows import ONE, Exported, Row, link_ends, power_limits
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 from topology.varying import QUANTITIES, varied_grid
 
 _NEGLIGIBLE = 1e-5

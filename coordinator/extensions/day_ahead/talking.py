@@ -31,7 +31,7 @@ from coordinator.scheduling.rehearsal import Rehearsal, Rehearsed, step_table
 from coordinator.scheduling.stage import Planned, Say, quiet, region_stage
 from coordinator.scheduling.turn import MessageError
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import Feeder
+from topology.feeder_model import Feeder
 
 Heard = Mapping[str, bytes]
 

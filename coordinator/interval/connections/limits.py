@@ -15,8 +15,9 @@ from coordinator.interval.connections.sharing import Claim
 from coordinator.interval.connections.worst_use import InverterUse, Uses, safe_limits_w
 from coordinator.interval.statements.connection_limits import LIMIT_MAX_W, ConnectionLimit, LimitRules, ScheduledLimits
 from topology.ac.feeder_flow import FeederFlow
-from topology.dc import DcNetwork, Feeder, Inverter
+from topology.dc import DcNetwork
 from topology.errors import GridError
+from topology.feeder_model import Feeder, Inverter
 from topology.grid import LOAD_SITE, real_bus
 
 _LOAD = "load-"

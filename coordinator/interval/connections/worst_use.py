@@ -19,8 +19,8 @@ from coordinator.interval.connections.sharing import Claim, shared
 from topology.ac.feeder_flow import ONE_PU, FeederFlow
 from topology.ac.feeder_state import ControlledFlow
 from topology.ac.newton import NoSolutionError, Solution
-from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import CURRENT, LOWER, UPPER, Control, Tap, component_labels
+from topology.arrays import BoolArray, FloatArray, IntArray, component_labels
+from topology.feeder_model import CURRENT, LOWER, UPPER, Control, Tap
 from topology.units import RATIO_BITS
 
 _MOST_PASSES = 10

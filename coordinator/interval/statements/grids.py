@@ -76,7 +76,7 @@ class BranchChange(Record):
 
 @dataclass(frozen=True, slots=True)
 class ReactiveChange(Record):
-    """The reactive power of a bus in a feeder, as in `topology.dc.Feeder`."""
+    """The reactive power of a bus in a feeder, as in `topology.feeder_model.Feeder`."""
 
     bus: Id
     fixed_var: Int64

@@ -19,21 +19,14 @@ from gridaccord_base.text import suggestion
 from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_state import PLAUSIBLE_PU
 from topology.ac.feeder_switching import FeederBranch, branches_of, buses_behind_heads, rewired
-from topology.dc import (
-    FEEDER_LIMIT,
-    PER_POSITION,
-    RESISTANCE_LIMIT,
-    SUSCEPTANCE_LIMIT_W_PER_RAD,
-    UNLIMITED_W,
-    DcNetwork,
-    Feeder,
-    Security,
-    stated_joints,
-)
+from topology.dc import RESISTANCE_LIMIT, SUSCEPTANCE_LIMIT_W_PER_RAD, DcNetwork
 from topology.errors import GridError
+from topology.feeder_model import FEEDER_LIMIT, PER_POSITION, Feeder
 from topology.grid import ELECTRICITY, Terminal, load_site, stated_terminals
+from topology.outages import Security, stated_joints
 from topology.region_files import MOST_ELEMENTS, encode_region
 from topology.regions import Interconnection, RegionGrid
+from topology.units import UNLIMITED_W
 
 NEW = MOST_ELEMENTS
 """New buses and branches have this position, because no region knows how many the others have added."""

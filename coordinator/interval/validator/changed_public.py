@@ -20,9 +20,9 @@ from coordinator.market.coupling.wire import expect, integers, parse
 from coordinator.market.errors import ProtocolError
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W
 from topology.errors import GridError
 from topology.regions import Interconnection
+from topology.units import UNLIMITED_W
 
 _Rated = Mapping[int, Sequence[tuple[str, Limits]]]
 """The limits that each region states for its ends of tie-lines, or of links."""

@@ -39,7 +39,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.market.feeders.bid import FeederMarket, allows
 from coordinator.market.offers import MarketRules
 from topology.arrays import sums_by
-from topology.dc import PER_POSITION
+from topology.feeder_model import PER_POSITION
 from topology.feeder_outages import offered_loss_w
 from topology.regions import RegionGrid
 

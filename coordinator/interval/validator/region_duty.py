@@ -51,7 +51,7 @@ from coordinator.interval.validator.verdicts import Verdicts
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from gridaccord_base.errors import GridAccordError
-from topology.dc import PER_POSITION
+from topology.feeder_model import PER_POSITION
 from topology.regions import RegionGrid
 
 _AloneKey = tuple[Interval, KeptExchange, tuple[str, ...], Suspension]

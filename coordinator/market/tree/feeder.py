@@ -40,10 +40,11 @@ from gridaccord_base.combinations import Option, refusals
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork
+from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.kron import LaplacianReduction
 from topology.regions import Interconnection, RegionCut, RegionGrid
+from topology.units import UNLIMITED_W
 
 FIRST_SOLVES = 32
 """A feeder spends so many solves on making the steps of its first curve exact. Each objection adds as many."""

@@ -30,7 +30,7 @@ from coordinator.market.tree.proof import Exchange, Shared, shared_numbers
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 
 class Pool(NamedTuple):

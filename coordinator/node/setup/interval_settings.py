@@ -71,7 +71,7 @@ from coordinator.settings.chains import (
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import BranchList, EmergencyFactor, Kilovolts, Penalty
 from gridaccord_base.settings import File, Name, Strict
-from topology.dc import Convention
+from topology.grid import Convention
 
 RENEWABLE_KINDS = ("wind", "solar", "pv", "rtpv", "csp", "hydro", "biomass", "geothermal")
 

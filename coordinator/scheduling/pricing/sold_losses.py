@@ -15,8 +15,8 @@ from coordinator.scheduling.pricing.borders import sold_injection_w, sold_loss_w
 from coordinator.scheduling.pricing.result import Priced
 from coordinator.scheduling.pricing.sharing import SoldLosses
 from coordinator.scheduling.rehearsal import Rehearsed
-from topology.arrays import FloatArray
-from topology.dc import RESISTANCE_BITS, component_labels
+from topology.arrays import FloatArray, component_labels
+from topology.dc import RESISTANCE_BITS
 
 
 def sold_losses(priced: Priced, intervals: Sequence[Rehearsed]) -> SoldLosses:

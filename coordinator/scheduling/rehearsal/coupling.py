@@ -35,9 +35,9 @@ from coordinator.scheduling.programs.shares import offered_ranges_w
 from coordinator.scheduling.storage import power_range_w
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray, to_whole
-from topology.dc import UNLIMITED_W
 from topology.pickup import PowerRange, Responder, running_responders
 from topology.regions import RegionGrid
+from topology.units import UNLIMITED_W
 
 _NEAR_MICRO_PER_MWH = 4000
 Awards = tuple[Sequence[int], Sequence[int]]

@@ -17,8 +17,8 @@ from coordinator.scheduling.model import NO_LIMIT_W
 from coordinator.scheduling.rehearsal.coupling import Rehearsed, site_position
 from coordinator.scheduling.rehearsal.feeder_limits import FEEDER_ROW, FeederLimits
 from topology.arrays import FloatArray, IntArray, to_whole
-from topology.dc import UNLIMITED_W
 from topology.regions import RegionGrid
+from topology.units import UNLIMITED_W
 
 _RowParts = dict[Bounds, tuple[FloatArray, float]]
 """A region's factors and its constant in each row."""

@@ -27,8 +27,7 @@ from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import printable, utc_text
-from topology.dc import UNLIMITED_W
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 
 def amend(

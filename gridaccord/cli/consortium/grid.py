@@ -35,9 +35,9 @@ from gridaccord_base.errors import ConfigurationError, refused_at
 from gridaccord_base.json_text import json_text
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import some_of, suggestion
-from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W
+from topology.feeder_model import PER_POSITION, PU_BITS
 from topology.region_files import read_region
-from topology.units import RATIO_BITS, W_PER_MW
+from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW
 
 _BUSES_SHOWN = 5
 

@@ -24,10 +24,11 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
 from topology.ac.feeder_switching import FeederBranch, buses_behind_heads
-from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W, build_dc_network
+from topology.dc_builder import build_dc_network
+from topology.feeder_model import PER_POSITION, PU_BITS
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid
 from topology.regions import Interconnection
-from topology.units import RATIO_BITS, W_PER_MW, watts
+from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW, watts
 
 _MOST_MW = 10**7
 Id = Annotated[str, Field(min_length=1, max_length=ID_BYTES_MAX // 4)]

@@ -39,7 +39,8 @@ from gridaccord_base.errors import ConfigurationError
 from topology.bidding_feeders import BiddingFeeder
 from topology.case_files import read_case
 from topology.codes import UNUSED_FILE
-from topology.dc import DcNetwork, Feeder
+from topology.dc import DcNetwork
+from topology.feeder_model import Feeder
 from topology.grid import LOAD_SITE, Case, Grid, load_site, real_bus
 from topology.load_sites import with_load_sites
 from topology.plausibility import warnings_with_commitment

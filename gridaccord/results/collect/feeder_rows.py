@@ -16,9 +16,8 @@ from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.settlement_rows import credits
 from gridaccord.results.tables import Row
 from gridaccord.simulation.incidents.feeders import currents_mva
-from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 _WH_PER_MWH = 10**6
 

@@ -64,7 +64,8 @@ from gridaccord.runs.run_folder import RunFolder
 from gridaccord_base.grouping import grouped
 from topology.ac.feeder_flow import ONE_PU
 from topology.arrays import FloatArray, to_whole
-from topology.dc import Control, DcNetwork
+from topology.dc import DcNetwork
+from topology.feeder_model import Control
 from topology.grid import ELECTRICITY, INSIDE, LOAD_SITE, TERMINAL
 from topology.regions import tie_name
 from topology.units import W_PER_MW

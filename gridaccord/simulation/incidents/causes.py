@@ -21,8 +21,7 @@ from gridaccord.simulation.incidents.log import Causes
 from gridaccord.simulation.incidents.shortfall import rounding_wh
 from gridaccord.simulation.incidents.units import WatchedUnit
 from gridaccord_base.grouping import grouped
-from topology.arrays import BoolArray, IntArray
-from topology.dc import component_labels
+from topology.arrays import BoolArray, IntArray, component_labels
 from topology.units import W_PER_MW, watts
 
 SCARCITY = 1

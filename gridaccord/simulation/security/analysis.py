@@ -22,8 +22,9 @@ from gridaccord.simulation.security.outages import Outage
 from gridaccord.simulation.security.responders import Responders
 from gridaccord.simulation.security.small_cuts import Infeeds, SmallCuts
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork, PowerTransferFactors
 from topology.grid import ELECTRICITY
+from topology.units import UNLIMITED_W
 
 TOLERANCE_W = 1_000
 """A flow may exceed its limit by this much, and this much power may be missing. The market rounds to less."""

@@ -9,7 +9,9 @@ import numpy as np
 import scipy.sparse as sp
 
 from topology.arrays import FloatArray, IntArray, component_labels
-from topology.dc import DcNetwork, factorized, splitting_branches
+from topology.dc import DcNetwork
+from topology.factorization import factorized
+from topology.islanding import splitting_branches
 
 
 class BusTree:

@@ -11,7 +11,8 @@ import numpy as np
 
 from gridaccord.studies.adequacy.year import LINE_SWITCH, LINK_SWITCH, Year
 from topology.arrays import BoolArray, FloatArray
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.series import Key
 from topology.varying import varied_grid
 

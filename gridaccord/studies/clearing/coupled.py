@@ -33,10 +33,9 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.simulation import Simulation
 from topology.arrays import FloatArray, IntArray, sums_by, to_whole
 from topology.composites import extra_buses
-from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.terminals import own_lmp_labels, shown_own_lmp
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 Row = dict[str, Any]
 COLUMNS: Mapping[str, str] = {

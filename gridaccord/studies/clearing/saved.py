@@ -24,8 +24,10 @@ from gridaccord.simulation.security.check import FinalDispatch, SecurityCheck
 from gridaccord.simulation.security.responders import ResponderRanges
 from gridaccord.simulation.security.verdict import SecurityLog, Violation, ac_failures
 from gridaccord.studies.clearing.coupled import IntervalResult
-from topology.dc import PowerTransferFactors, build_dc_network, splitting_outages
+from topology.dc import PowerTransferFactors
+from topology.dc_builder import build_dc_network
 from topology.grid import LINK_LOSSES, Case, Grid, load_name, outage_list
+from topology.islanding import splitting_outages
 from topology.lost_infeed import with_splitting_outages
 from topology.shifters import without_shifters
 from topology.terminals import with_terminals

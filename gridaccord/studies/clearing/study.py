@@ -35,8 +35,8 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.ac import check
 from topology.case_files import BY_AREA
-from topology.dc import Convention, build_dc_network
-from topology.grid import Case, Grid, Outages
+from topology.dc_builder import build_dc_network
+from topology.grid import Case, Convention, Grid, Outages
 from topology.pickup import shown_shares
 from topology.units import W_PER_MW
 from topology.varying import varied_grid

@@ -34,9 +34,9 @@ from topology.arrays import FloatArray, IntArray
 from topology.budgets import is_whole_period, without_budgets
 from topology.codes import COMMITMENT_IGNORED
 from topology.composites import circuits_named
-from topology.dc import splitting_branches
 from topology.expansion import Candidate, Ramp
 from topology.grid import Branch, Case
+from topology.islanding import splitting_branches
 from topology.series import Series
 from topology.units import W_PER_MW
 from topology.varying import SEALED

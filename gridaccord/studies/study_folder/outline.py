@@ -14,10 +14,9 @@ from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.result import line_columns
 from gridaccord.simulation.setting import Setting
 from topology.composites import BACK
-from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY
 from topology.terminals import without_terminals
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 VARYING_LIMITS = "varying_limits"
 SERIES_OF_LIMITS = ("rating", "reverse_rating", "link_min", "link_max")

@@ -36,7 +36,8 @@ from gridaccord.results.whole_grid import WholeGrid, join_changed
 from gridaccord.verification.verdict import Check
 from topology.arrays import FloatArray
 from topology.composites import BACK
-from topology.dc import PU_BITS, DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.feeder_model import PU_BITS
 from topology.grid import AFTER_OUTAGE, LOAD_SITE, real_bus
 from topology.lost_infeed import with_splits
 from topology.pickup import Responder, Shares

@@ -23,7 +23,7 @@ from tests.coordinator.interval.interval_chain import event_proof
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import DAY, rts_day
 from topology.case_files import choose_regions, read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Case
 
 SITES = tuple(

@@ -26,7 +26,7 @@ from tests.coordinator.interval.interval_support import RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import DAY, Hour, net_export_w, net_of, objective, offer_all
 from tests.coordinator.ledger.support import codes
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
 from topology.varying import Values, varied_grid
 

@@ -13,7 +13,7 @@ from coordinator.market.central import rounded_clearing, solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.offers import Step as OfferStep
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Converter, Grid, Output
 
 RULES = MarketRules()

@@ -14,7 +14,7 @@ from benchmarks.meters import demand_wh
 from benchmarks.theft import HOURS, WEEK_H, Series, Theft, Truth, honest_readings, misfits, slow_households
 from coordinator.interval.metering.grid_check import GRID, Blame
 from coordinator.interval.metering.state_estimate import Residual, _normalized_residuals
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid
 from topology.regions import cut_network
 

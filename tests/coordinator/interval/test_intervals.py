@@ -27,7 +27,7 @@ from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, Inte
 from tests.coordinator.interval.tree.support import OPENS_S, curves
 from tests.support.random_grids import Recipe, make_market
 from topology.case_files import choose_regions, read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import RegionCut, cut_network
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
 from tests.coordinator.interval.suspension.valley import Valley
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import cut_network
 
 _NUMBERS = st.integers(-(2**100), 2**100) | st.integers(-9, 9)

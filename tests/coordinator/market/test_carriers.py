@@ -24,7 +24,7 @@ from tests.support.coupling import MessageByMessage, Tamper, couple, open_sessio
 from tests.support.random_grids import Market
 from topology.arrays import IntArray
 from topology.composites import mix
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Bus, Grid, Output, Resource
 from topology.units import watts
 

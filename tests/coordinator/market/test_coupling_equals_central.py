@@ -29,7 +29,7 @@ from tests.support.coupling import MW, Coupled, couple, demand_bid, generator, i
 from tests.support.exact_certificate import exact_check
 from tests.support.families import in_batches
 from tests.support.random_grids import Market, Recipe, make_market, recipes
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 SOLVER_W = 0.5
 """HiGHS may miss a row by 1e-9 of its unit, which is 0.1 W, and the errors of a few rows may add up."""

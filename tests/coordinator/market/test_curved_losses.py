@@ -27,7 +27,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.market.test_outages_and_losses import change_votes, operated, prices
 from tests.support.coupling import MW, couple, generator, interval, open_session, small_market
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import cut_network, regions_automatic
 
 PRICE_TOLERANCE = 0.02

@@ -28,7 +28,8 @@ from tests.support.coupling import MW, STANDARD_WINDOW, generator, interval, sma
 from tests.support.random_grids import Market, Recipe, make_market
 from topology.arrays import IntArray
 from topology.case_files import choose_regions, read_case
-from topology.dc import PowerTransferFactors, build_dc_network
+from topology.dc import PowerTransferFactors
+from topology.dc_builder import build_dc_network
 
 ZERO = np.zeros(0, dtype=np.int64)
 

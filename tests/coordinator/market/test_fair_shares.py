@@ -15,7 +15,8 @@ from tests.coordinator.market.test_never_refused import alone, check_market, dir
 from tests.coordinator.market.test_outages_and_losses import operated
 from tests.support.coupling import generator, interval, small_market
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import UNLIMITED_W, build_dc_network
+from topology.dc_builder import build_dc_network
+from topology.units import UNLIMITED_W
 
 KW = 1_000
 WAYS = {"direct": None, "flat": flat, "tree": tree, "alone": alone}

@@ -26,12 +26,13 @@ from tests.support.coupling import MW, couple, generator, open_session, small_ma
 from tests.support.families import check_batch
 from tests.support.random_grids import Recipe, make_market
 from topology.ac.feeders import market_network
-from topology.dc import UNLIMITED_W, splitting_outages
 from topology.errors import GridError
 from topology.grid import Case, ControllableLink, NamedOutage, Resource
+from topology.islanding import splitting_outages
 from topology.plausibility import outage_warnings
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.terminals import with_terminals
+from topology.units import UNLIMITED_W
 
 
 def with_outages(market, security, *named, groups=None):

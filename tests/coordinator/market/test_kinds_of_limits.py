@@ -25,8 +25,9 @@ from tests.coordinator.market.tree.test_optimum import checked, random_tree, ste
 from tests.support.coupling import MW, couple, open_session
 from tests.support.families import check_batch
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import UNLIMITED_W, FlowSum
+from topology.dc import FlowSum
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
+from topology.units import UNLIMITED_W
 
 
 def with_sums(market, *sums):

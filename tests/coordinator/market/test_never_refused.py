@@ -28,8 +28,8 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.tree.session import TreeSession
 from tests.support.coupling import generator, interval, small_market
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import UNLIMITED_W
 from topology.regions import cut_network
+from topology.units import UNLIMITED_W
 
 PROMISED_W = 48
 """The manual promises that a dispatch misses no limit, nor the optimum, by more."""

@@ -22,7 +22,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.market.test_excluded_region import ZERO, Consortium
 from tests.support.coupling import MW, couple, generator, open_session, small_market
 from tests.support.random_grids import Recipe, make_market, recipes
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.errors import GridError
 from topology.grid import Ratings
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region

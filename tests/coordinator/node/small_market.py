@@ -20,7 +20,7 @@ from coordinator.market.offers import MarketRules, Offer, Step, build_book, tabu
 from tests.coordinator.interval.test_intervals import Hour
 from tests.coordinator.node.consortium_harness import REGIONS
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import RegionCut, cut_network
 
 OPENS_S, DURATION_S = 1_580_083_200, 60

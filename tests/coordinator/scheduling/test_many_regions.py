@@ -11,7 +11,7 @@ from coordinator.scheduling.model import Assets, Output, State, Unit
 from coordinator.scheduling.programs.day_program import DayProgram
 from coordinator.scheduling.whole_day import plan_day
 from tests.coordinator.scheduling.test_stage import EUR, MW, RULES, in_order
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid
 from topology.regions import cut_network
 

@@ -15,7 +15,7 @@ from coordinator.scheduling.rehearsal import Rehearsal, rehearse
 from coordinator.scheduling.stage import region_stage
 from coordinator.scheduling.turn import MessageError
 from coordinator.scheduling.whole_day import plan_day
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
 from topology.regions import cut_network
 

@@ -17,7 +17,7 @@ from gridaccord.runs.grid_changes import grid_changes
 from gridaccord.scenario.cases import MarketInterval
 from tests.gridaccord.support import JANUARY
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import ControllableLink
 from topology.regions import cut_network, regions_by_area
 from topology.varying import varied_grid

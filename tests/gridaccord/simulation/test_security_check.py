@@ -15,8 +15,9 @@ from gridaccord.simulation.security.outages import Splits
 from gridaccord_base.stamps import Format
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
+from topology.arrays import component_labels
 from topology.case_archive import case_archive, read_case_archive
-from topology.dc import build_dc_network, component_labels
+from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid, Monitoring, Ratings
 from topology.pickup import stays_supplied
 

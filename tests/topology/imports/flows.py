@@ -3,7 +3,8 @@
 import numpy as np
 
 from topology.ac.power_flow import Dispatch, ac_flow
-from topology.dc import PowerTransferFactors, build_dc_network
+from topology.dc import PowerTransferFactors
+from topology.dc_builder import build_dc_network
 
 
 def flows_mw(grid, injections_mw):

@@ -10,7 +10,7 @@ import numpy as np
 
 from topology import codes
 from topology.account import Use
-from topology.dc import component_labels
+from topology.arrays import component_labels
 from topology.grid import Branch, Bus, ControllableLink
 from topology.imports.psse.network import Network
 from topology.imports.psse.records import Record

@@ -18,8 +18,8 @@ from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, exact_sum, to
 from coordinator.market.pickup import LEAST_SHARE_BITS, Pickup, Replacement
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W
 from topology.lost_infeed import LostInfeed
+from topology.units import UNLIMITED_W
 
 SHARE_LIMIT_FINE = 1 << 54
 _LEAST_MISS_FINE = 1 << FINE_BITS

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from coordinator.market.coupling.public import LineKey
 from coordinator.market.coupling.wire import expect
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 MOST_CUTS = 2
 """How often the hub may lower margins in one attempt. The dispatch that has caused the first cut meets its result."""

@@ -9,10 +9,10 @@ from coordinator.market.coupling.public import flowgate_content, outage_content
 from coordinator.market.coupling.wire import to_fine
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
 from topology.screening.sieve import blocks
+from topology.units import UNLIMITED_W
 
 
 class CommittedLines:

@@ -22,7 +22,7 @@ from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import expect, integers
 from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 _WHOLE = 1 << FACTOR_BITS
 

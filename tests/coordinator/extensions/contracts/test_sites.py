@@ -15,7 +15,7 @@ from tests.coordinator.extensions.contracts.economy_support import Region, histo
 from tests.coordinator.extensions.contracts.test_connections import connect
 from tests.coordinator.extensions.contracts.test_origin import FIRST, books, claim, transfer
 from tests.coordinator.ledger.support import MILLION
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import Bus, Converter, Grid, Output
 
 HEAT = Bus("1", carrier="heat")

@@ -40,7 +40,7 @@ from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.tree.support import OPENS_S, TreeNet
 from tests.coordinator.ledger.support import codes
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import cut_network
 
 WH = 10**6

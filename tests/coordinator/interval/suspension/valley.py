@@ -27,7 +27,7 @@ from tests.coordinator.ledger.support import TIME_MS, codes
 from tests.gridaccord.results.run_folders import RunMaker
 from tests.support.run_records import read_run
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import RegionCut, cut_network
 
 REGION_OF = {"hydro": "upland", "mill": "upland", "square": "town", "engine": "town", "green": "village"}

@@ -18,8 +18,8 @@ from tests.coordinator.market.test_voltages import peer_flow, with_feeder
 from tests.support.feeders import feeder_market, sunny_lane
 from topology.ac.feeders import feeder_warnings, market_network
 from topology.case_files import read_case
-from topology.dc import Settings
 from topology.errors import GridError
+from topology.feeder_model import Settings
 from topology.grid import Branch, Bus, ReactiveCurve, ReactiveRange, Resource, TapChanger, UnitData
 from topology.region_files import decode_region, encode_region
 from topology.units import RATIO_BITS

@@ -23,8 +23,8 @@ from tests.coordinator.market.test_outages_and_losses import operated
 from tests.coordinator.market.tree.test_optimum import checked, random_tree, steps_of
 from tests.support.coupling import demand_bid, generator, interval, small_market
 from tests.support.feeders import case33bw, feeder_market, sunny_lane
-from topology.dc import UNLIMITED_W
 from topology.errors import GridError
+from topology.units import UNLIMITED_W
 
 KW = 1_000
 

@@ -8,7 +8,7 @@ from coordinator.interval.statements.grids import BranchChange, GridChange
 from coordinator.interval.validator.changed_grid import changed_grid, lines_of
 from tests.gridaccord.markets.support.markets import market_of
 from tests.gridaccord.markets.support.payers import unit
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.regions import cut_network
 
 

@@ -14,7 +14,7 @@ from tests.gridaccord.markets.support.secured_cases import HVDC, LINES, TOWER, w
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 POCKET = {

@@ -20,7 +20,7 @@ from gridaccord.scenario.stores import Battery, Vehicle
 from gridaccord.studies.sweep import foresight as module
 from tests.gridaccord.support import two_buses
 from topology.case_files import read_case
-from topology.dc import build_dc_network
+from topology.dc_builder import build_dc_network
 from topology.grid import CostRow, Resource, SeriesRow
 from topology.regions import cut_network
 
