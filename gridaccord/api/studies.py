@@ -32,7 +32,8 @@ from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
 from gridaccord.simulation.result import StudyInput, StudyResult, finished
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.strategy_owners import Owner, named_strategies, units_of
 from gridaccord.studies import codes
 from gridaccord.studies.parts.accuracy import with_cost_errors
 from gridaccord.studies.parts.inputs import Inputs, SentScenario

@@ -35,6 +35,12 @@ ac_check     the AC check of the dispatches
 transfers    the payments between regions
 loss_refunds  shares the surplus of losses
 tally        fills the tables of `figures`, and adds them up
+strategy_owners  the strategies of units and firms, and their briefings
+networks     the state of the grid in each interval, with its solvers and couplings
+store_levels  the traded and the real energy in stores, and its value
+dispatcher   collects the offers of an interval, starts units on trial, and clears
+room_rents   the rent for the room that responders keep
+cost_gaps    bounds on what approximations have cost
 simulation   offers, clearing and payments, one interval after another
 graph        one interval of a result as a networkx graph
 result       the data frames of a simulation

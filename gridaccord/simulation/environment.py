@@ -231,7 +231,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             features[:, 0] = np.maximum(book.fixed_w + book.offered_w, 0) / W_PER_MW
             asked = book.by_resource(book.width_w * (book.price_micro_per_mwh / MICRO))
             features[:, 1] = asked / np.maximum(book.offered_w, 1)
-        features[setting.is_store, 2] = simulation.stored_mwh
+        features[setting.is_store, 2] = simulation.stores.stored_mwh
         if last is not None:
             features[:, 3], features[:, 4] = last.price_paid, last.power_mw
         intervals = setting.market.intervals

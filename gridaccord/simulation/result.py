@@ -27,7 +27,8 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.security.frames import SecurityResult, security_result
 from gridaccord.simulation.security.simulated import SimulatedSecurity
 from gridaccord.simulation.security.verdict import Coverage, Violation
-from gridaccord.simulation.simulation import Owner, Simulation
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.strategy_owners import Owner
 from gridaccord.simulation.tally import shadow_prices_of_links
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts

@@ -96,8 +96,8 @@ class IntervalResult:
         assert cleared.coupling is not None, "the simulation couples every interval"
         self._setting = simulation.setting
         self._resources = simulation.tally.resources
-        self._cut = simulation.markets.latest.cut
-        self._rules = simulation.markets.latest.rules
+        self._cut = simulation.networks.markets.latest.cut
+        self._rules = simulation.networks.markets.latest.rules
         self._network = cleared.solved_network
         self._cleared = cleared
         self._book = outcome.book

@@ -190,7 +190,7 @@ def _controls(result: IntervalResult, controls: Controls) -> dict[str, str]:
 
 def _method(report: ClearReport) -> dict[str, str]:
     result = report.result
-    bytes_setup = report.study.simulation.markets.setup_bytes
+    bytes_setup = report.study.simulation.networks.markets.setup_bytes
     total = bytes_setup + result.bytes_sent
     return {
         "relative gap": _relative(result.gap_relative),

@@ -51,7 +51,7 @@ def clear_json(report: ClearReport, *, with_prices: bool) -> Json:
     """Return the object that `gridaccord clear --json` prints."""
     study = report.study
     result = report.result
-    bytes_setup = study.simulation.markets.setup_bytes
+    bytes_setup = study.simulation.networks.markets.setup_bytes
     document = _heading(study.settings) | {
         "case": report.case,
         "time": result.interval.time or None,

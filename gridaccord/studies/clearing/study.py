@@ -134,7 +134,7 @@ class Study:
         self._names = shown_names(case)
         self.case = setting.market.case
         self.settings = replace(settings, convention=self.case.grid.convention)
-        self.cut = self.simulation.markets.latest.cut
+        self.cut = self.simulation.networks.markets.latest.cut
         self.intervals = setting.market.intervals
         self.expected = (setting.market.ahead or setting.market).intervals
         """The intervals of the plans. With two stages, `intervals` are those of real time."""
@@ -261,7 +261,7 @@ class Study:
         is_latest, interval = interval is self._coupled, self.intervals[number] if market.ahead else interval
         demand_w = _demand_at_sites_w(self.case.grid, interval)
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
-        latest = self.simulation.markets.latest
+        latest = self.simulation.networks.markets.latest
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
         network = latest.network if grid.terminals or (grid.shifters and is_latest) else market.network_of(grid)
         rules = market.parameters.rules

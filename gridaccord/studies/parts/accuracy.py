@@ -51,14 +51,14 @@ def accuracy_of(simulation: Simulation, span: Span) -> Accuracy:
     accuracy = Accuracy(
         plans=gaps,
         horizon=max(excess - gaps, 0.0),
-        stores=outlook.excess_cost(span.start_s, span.end_s) + simulation.planned_price_gap_cost,
+        stores=outlook.excess_cost(span.start_s, span.end_s) + simulation.gaps.planned_price_gap_cost,
     )
     if setting.market.bidding_feeders:
-        accuracy["feeders"] = simulation.feeder_gap_cost
+        accuracy["feeders"] = simulation.gaps.feeder_gap_cost
     if setting.market.bidding_feeders and setting.scenario.losses:
-        accuracy["losses"] = simulation.loss_doubt_cost
-    if simulation.store_tolerance_cost > 0:
-        accuracy["rounding"] = simulation.store_tolerance_cost
+        accuracy["losses"] = simulation.gaps.loss_doubt_cost
+    if simulation.gaps.store_tolerance_cost > 0:
+        accuracy["rounding"] = simulation.gaps.store_tolerance_cost
     return accuracy
 
 

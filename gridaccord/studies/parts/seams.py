@@ -64,7 +64,9 @@ def due_parts(are_current: Sequence[bool | None], rounds: int) -> list[int]:
 
 def taps_of(simulation: Simulation, ac_check: SimulatedAcCheck | None) -> Taps:
     """Return the positions before the next interval."""
-    return Taps(market=dict(simulation.tap_positions), check=dict(ac_check.check.tap_positions) if ac_check else {})
+    return Taps(
+        market=dict(simulation.networks.tap_positions), check=dict(ac_check.check.tap_positions) if ac_check else {}
+    )
 
 
 def stores_of(simulation: Simulation) -> dict[str, StoreState]:
@@ -72,8 +74,8 @@ def stores_of(simulation: Simulation) -> dict[str, StoreState]:
     market = simulation.setting.market
     return {
         store.name: StoreState(
-            traded_wh=max(round(simulation.traded_stores[store.name].stored_wh), 0),
-            real_wh=max(round(simulation.real_stores[store.name].stored_wh), 0),
+            traded_wh=max(round(simulation.stores.traded[store.name].stored_wh), 0),
+            real_wh=max(round(simulation.stores.real[store.name].stored_wh), 0),
             rounding_wh=1 + rounding_wh(store, simulation.number - 1, market.intervals[0].duration_s),
         )
         for store in (site.store for site in market.parameters.stores)
@@ -82,7 +84,7 @@ def stores_of(simulation: Simulation) -> dict[str, StoreState]:
 
 def take_over_real_levels(simulation: Simulation, levels_wh: Mapping[str, int]) -> None:
     for name, level_wh in levels_wh.items():
-        simulation.real_stores[name].level = level_wh * UNITS_PER_WH
+        simulation.stores.real[name].level = level_wh * UNITS_PER_WH
 
 
 def units_of(simulation: Simulation) -> Units:

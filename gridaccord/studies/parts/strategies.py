@@ -19,7 +19,7 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
 from actors.fleet.strategies import Result, Steps, Strategy, Unit, UnitOffer, UserObject, Withheld
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Owner
+from gridaccord.simulation.strategy_owners import Owner
 
 
 def memoryless_strategies(setting: Setting) -> dict[Owner, object]:

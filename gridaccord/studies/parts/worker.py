@@ -92,7 +92,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
     first_unit_states = simulation.kept_rules.states
     recorder = Recorder(simulation, ac=inputs.ac)
     if span.taps:
-        simulation.tap_positions = span.taps["market"]
+        simulation.networks.tap_positions = span.taps["market"]
         if recorder.ac_check:
             recorder.ac_check.check.tap_positions = span.taps["check"]
     first_taps = taps_of(simulation, recorder.ac_check)

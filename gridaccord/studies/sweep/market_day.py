@@ -182,7 +182,7 @@ class DayFigures:
             tuple(self._intervals),
             simulation.tally.resources.regions,
             simulation.tally.by_interval({})[0],
-            float(simulation.stored_mwh[is_battery].sum()),
+            float(simulation.stores.stored_mwh[is_battery].sum()),
             self._foresight() if has_foresight and len(self._intervals) == len(self._networks) else None,
             time.perf_counter() - self._started_s,
             totals,
@@ -255,7 +255,7 @@ def _central_per_h(simulation: Simulation, outcome: ClearedOutcome, network: DcN
         voltages = (cleared.voltages,) if cleared.voltages else ()
         problem = Problem(cleared.solved_network, steps, rules, cleared.losses, voltages)
     else:
-        coupled = simulation.markets.latest
+        coupled = simulation.networks.markets.latest
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
         network = coupled.network if network.terminals or network.shifters else network
         problem = Problem(network, steps, rules, coupled.losses, coupled.given)

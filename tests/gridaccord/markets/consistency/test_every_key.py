@@ -16,7 +16,7 @@ from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Scenario
 from gridaccord.scenario.sections import Devices, Market
-from gridaccord.simulation import simulation
+from gridaccord.simulation import networks
 from gridaccord.studies.clearing import study
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup
@@ -234,14 +234,14 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, usual_out
         network.generators.loc["wind", ["p_nom_extendable", "p_nom_opt"]] = True, 20
         network.export_to_netcdf(folder / "extendable.nc")
 
-    def coupling(cut, market=simulation.RegionalMarket, **options):
+    def coupling(cut, market=networks.RegionalMarket, **options):
         seen.append((cut.interconnection.region_names, options))
         return market(cut, **options)
 
     def agreed(given, *_, case, spread):
         seen.append(given.model_dump(exclude={"organizations"}))
 
-    monkeypatch.setattr(simulation, "RegionalMarket", coupling)
+    monkeypatch.setattr(networks, "RegionalMarket", coupling)
     monkeypatch.setattr(consortium, "create_consortium", agreed)
 
     def outcome(keys, name, *, is_refused):
