@@ -51,8 +51,9 @@ from coordinator.interval.validator.suspended_market import suspended_dispatch, 
 from coordinator.interval.validator.suspension_terms import boundary_exports
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, Start
+from coordinator.market.coupling.offering_region import OfferingRegion
 from coordinator.market.coupling.public import PublicNetwork
-from coordinator.market.coupling.region import OfferingRegion, RegionAgent
+from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.rows.stated_rows import with_ties
 from coordinator.market.coupling.wire import only, parse
 from coordinator.market.curved_losses import MOST_PASSES

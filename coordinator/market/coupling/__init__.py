@@ -19,6 +19,7 @@ wire             conversions between arrays and messages
 public           the boundary impedance and the active flowgates, which everybody knows
 rows/            the table of active constraints, the screening of outages, and the rows for losses
 interval_state   the state of a region while an interval is coupled
+offering_region  a region's commitments, and its choice of the offer steps to publish
 region           a region's side: publishes offers and votes on each result
 published        the hub's record of the offers and factors that regions have published
 round_problem    the clearing problem of a round

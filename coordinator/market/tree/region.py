@@ -15,8 +15,8 @@ from coordinator.market.coupling.interval_state import (
     PublicationWindow,
     merit_order_prices,
 )
+from coordinator.market.coupling.offering_region import OfferingRegion
 from coordinator.market.coupling.public import WATCH_MARGIN, loaded_lines, objection_margin
-from coordinator.market.coupling.region import OfferingRegion
 from coordinator.market.coupling.rows.own_losses import MemberLosses
 from coordinator.market.coupling.rows.own_rows import OwnRows
 from coordinator.market.coupling.wire import HUB, expect, integers
