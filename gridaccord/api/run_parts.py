@@ -28,14 +28,15 @@ from gridaccord.planning.market import ScenarioMarket
 from gridaccord.planning.market_stages import DayPlanner
 from gridaccord.planning.schedules.planning import PlannedDay
 from gridaccord.report.command import create_report, report_of_parts
-from gridaccord.results.tables import FOLDER
+from gridaccord.results.table_files import FOLDER
 from gridaccord.runs.driver import Run
 from gridaccord.runs.parts import RunPart, prepare_part, studied_parts, without_planners
 from gridaccord.runs.prepare import PlannedRun, plan_run
 from gridaccord.runs.run_folder import RUNNING, RunFolder
 from gridaccord.runs.seams import parts_of
 from gridaccord.runs.stored_diagnostics import Origin, stored_diagnostics
-from gridaccord.scenario.scenario import HeldCase, Scenario
+from gridaccord.scenario.case_hashes import HeldCase
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies import resuming
 from gridaccord.studies.parts.inputs import sent_case
 from gridaccord.studies.parts.seams import due_parts

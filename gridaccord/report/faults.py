@@ -20,7 +20,9 @@ from gridaccord.planning.market_model import ScenarioMarket
 from gridaccord.results.overview import overview_of
 from gridaccord.results.production import trusted_market
 from gridaccord.runs.run_folder import COMPLETE, RunFolder
-from gridaccord.scenario.scenario import FaultKind, Scenario, read_scenario
+from gridaccord.scenario.faults import FaultKind
+from gridaccord.scenario.reading import read_scenario
+from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import GridAccordError
 
 if TYPE_CHECKING:

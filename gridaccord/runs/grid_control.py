@@ -20,12 +20,13 @@ from gridaccord.runs.congested_balance import FreeUnit, avoid_overloads
 from gridaccord.runs.events import Events
 from gridaccord.runs.merit_order import Areas, Injector, Link, balance
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord.scenario.faults import Fault, FaultKind
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray, component_labels
 from topology.composites import BACK
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
+from topology.dc_builder import build_dc_network
 from topology.grid import feeder_resource
 from topology.regions import tie_name
 from topology.units import W_PER_MW, watts

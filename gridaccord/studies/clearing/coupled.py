@@ -33,10 +33,9 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.simulation import Simulation
 from topology.arrays import FloatArray, IntArray, sums_by, to_whole
 from topology.composites import extra_buses
-from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.terminals import own_lmp_labels, shown_own_lmp
-from topology.units import W_PER_MW
+from topology.units import UNLIMITED_W, W_PER_MW
 
 Row = dict[str, Any]
 COLUMNS: Mapping[str, str] = {
@@ -97,8 +96,8 @@ class IntervalResult:
         assert cleared.coupling is not None, "the simulation couples every interval"
         self._setting = simulation.setting
         self._resources = simulation.tally.resources
-        self._cut = simulation.markets.latest.cut
-        self._rules = simulation.markets.latest.rules
+        self._cut = simulation.networks.markets.latest.cut
+        self._rules = simulation.networks.markets.latest.rules
         self._network = cleared.solved_network
         self._cleared = cleared
         self._book = outcome.book

@@ -17,7 +17,8 @@ from coordinator.scheduling.stage import Say, quiet
 from coordinator.settings.security import PriceReference
 from gridaccord.planning.market import relaxes_minimums
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
+from gridaccord.scenario.scenario import LOOK_AHEAD_H, Scenario
+from gridaccord.scenario.sections import DEFAULT_WINDOW_PER_MWH, Devices, Market
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -34,8 +35,8 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.ac import check
 from topology.case_files import BY_AREA
-from topology.dc import Convention, build_dc_network
-from topology.grid import Case, Grid, Outages
+from topology.dc_builder import build_dc_network
+from topology.grid import Case, Convention, Grid, Outages
 from topology.pickup import shown_shares
 from topology.units import W_PER_MW
 from topology.varying import varied_grid
@@ -133,7 +134,7 @@ class Study:
         self._names = shown_names(case)
         self.case = setting.market.case
         self.settings = replace(settings, convention=self.case.grid.convention)
-        self.cut = self.simulation.markets.latest.cut
+        self.cut = self.simulation.networks.markets.latest.cut
         self.intervals = setting.market.intervals
         self.expected = (setting.market.ahead or setting.market).intervals
         """The intervals of the plans. With two stages, `intervals` are those of real time."""
@@ -260,7 +261,7 @@ class Study:
         is_latest, interval = interval is self._coupled, self.intervals[number] if market.ahead else interval
         demand_w = _demand_at_sites_w(self.case.grid, interval)
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
-        latest = self.simulation.markets.latest
+        latest = self.simulation.networks.markets.latest
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
         network = latest.network if grid.terminals or (grid.shifters and is_latest) else market.network_of(grid)
         rules = market.parameters.rules

@@ -6,7 +6,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.cli.consortium.grid_file import _rated_w
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.results.table_files import FOLDER, read_tables
 from gridaccord.runs.prepare import prepare
 from gridaccord.runs.run_folder import RunFolder
 from tests.gridaccord.markets.support.random_markets import random_market
@@ -14,7 +14,7 @@ from tests.gridaccord.markets.support.secured_cases import HVDC, LINES, TOWER, w
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
-from topology.dc import UNLIMITED_W
+from topology.units import UNLIMITED_W
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 POCKET = {
