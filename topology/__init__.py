@@ -18,7 +18,7 @@ validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
 pickup        the rule by which units replace the power that an outage takes from their island
 feeder_model  the AC model of a feeder in integers, with its tap changers and inverters
-outages       the outages that `security` selects, and the limits that hold after them
+contingencies  the outages that `security` selects, and the limits that hold after them
 factorization  a sparse solver that can be sent to another process
 dc            the linear (DC) power flow model in integers, and its transfer factors (PTDF)
 dc_builder    builds that model from a grid

@@ -18,10 +18,10 @@ import numpy as np
 from gridaccord_base.grouping import grouped
 from gridaccord_base.text import some_of, suggestion
 from topology.arrays import IntArray
+from topology.contingencies import SplitRule
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.islanding import splitting_branches
-from topology.outages import SplitRule
 from topology.regions import check_feeders
 
 KEY = "bid_in_parent"

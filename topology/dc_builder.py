@@ -13,6 +13,7 @@ from math import inf, ldexp, nan, radians
 import numpy as np
 
 from topology.arrays import integers
+from topology.contingencies import joint_outage, security_of, selected_outages, terminal_outages
 from topology.dc import RESISTANCE_BITS, RESISTANCE_LIMIT, Conversions, DcNetwork, FlowSum, Shifter
 from topology.errors import GridError
 from topology.grid import (
@@ -25,7 +26,6 @@ from topology.grid import (
     Interface,
     Terminal,
 )
-from topology.outages import joint_outage, security_of, selected_outages, terminal_outages
 from topology.susceptances import Fitted, Line, fit_susceptances
 from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW, WEIGHT_BITS, watts
 

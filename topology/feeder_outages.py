@@ -24,6 +24,7 @@ import scipy.sparse as sp
 from gridaccord_base.grouping import grouped
 from topology.arrays import component_labels
 from topology.bidding_feeders import KEY, LEAVE_OUT, BiddingFeeder
+from topology.contingencies import outages_by_name, selected_outages
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import (
@@ -37,7 +38,6 @@ from topology.grid import (
     real_bus,
     stated_terminals,
 )
-from topology.outages import outages_by_name, selected_outages
 from topology.pickup import LossesAtHeads, PowerRange
 from topology.terminals import switching_states
 from topology.varying import STATED_LOSS, Values, is_off, varied_grid

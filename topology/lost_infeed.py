@@ -13,10 +13,10 @@ from typing import NamedTuple
 import numpy as np
 
 from topology.arrays import BoolArray, IntArray, component_labels
+from topology.contingencies import JointOutage, SplitRule, outages_by_name
 from topology.dc import DcNetwork
 from topology.grid import Grid, Terminal
 from topology.islanding import splitting_lines
-from topology.outages import JointOutage, SplitRule, outages_by_name
 from topology.pickup import stays_supplied
 from topology.units import W_PER_MW
 

@@ -28,11 +28,11 @@ from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, limit_
 from coordinator.market.offers import MarketRules
 from coordinator.market.pickup import Pickup, Replacement, ShareFlows, responding_lines, share_at_buses
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
+from topology.contingencies import JointOutage, Security
 from topology.dc import DcNetwork, PowerTransferFactors
 from topology.grid import AFTER_OUTAGE
 from topology.islanding import splitting_branches, splitting_sets
 from topology.lost_infeed import Graph, LostInfeed, lost_infeeds
-from topology.outages import JointOutage, Security
 from topology.pickup import NO_SHARES, Responder, Shares
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
 from topology.screening.wanted import Wanted

@@ -14,9 +14,9 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine, integers
 from gridaccord.audit.errors import RunError
 from topology.arrays import IntArray
+from topology.contingencies import Security, SplitRule
 from topology.dc import Conversions, DcNetwork
 from topology.lost_infeed import with_splits
-from topology.outages import Security, SplitRule
 from topology.regions import Interconnection, RegionGrid
 from topology.units import UNLIMITED_W
 

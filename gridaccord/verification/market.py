@@ -56,10 +56,10 @@ from gridaccord.verification.slope_rounding import SlopeRounding
 from gridaccord.verification.verdict import Check
 from topology.ac.feeder_rows import ROUNDING_W
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
+from topology.contingencies import Security
 from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
 from topology.grid import offering_site
 from topology.lost_infeed import with_splits
-from topology.outages import Security
 from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6

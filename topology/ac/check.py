@@ -19,9 +19,9 @@ from topology import codes
 from topology.ac.newton import NoSolutionError
 from topology.ac.outages import AcOutage, with_emergency_ratings
 from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
+from topology.contingencies import monitored_branches
 from topology.grid import Case, Grid, ReactiveData, VoltageBand
 from topology.labels import Labels
-from topology.outages import monitored_branches
 from topology.units import W_PER_MW
 from topology.varying import Values, is_off, varied_grid, varied_reactive
 

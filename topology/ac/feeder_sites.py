@@ -10,10 +10,10 @@ import numpy as np
 from topology.ac.circuit import COUPLER_SHARE
 from topology.ac.feeders import NO_LIMIT_PU
 from topology.arrays import IntArray
+from topology.contingencies import Security
 from topology.dc import DcNetwork
 from topology.feeder_model import FEEDER_LIMIT, PU_BITS, Feeder
 from topology.grid import load_site
-from topology.outages import Security
 from topology.susceptances import STRONG_W_PER_RAD
 from topology.units import UNLIMITED_W
 

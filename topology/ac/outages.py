@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from topology.ac.power_flow import Dispatch
 from topology.composites import BACK
+from topology.contingencies import monitored_branches
 from topology.grid import Branch, Grid, NamedOutage, Ratings
-from topology.outages import monitored_branches
 
 
 class AcOutage(NamedTuple):

@@ -2,7 +2,7 @@
 
 expressions  evaluates arithmetic on numbers and matrices
 tables       the tables of the case format, and their columns
-statements   follows the assignments of a file, and refuses all other code
+parser       follows the assignments of a file, and refuses all other code
 binary       the fields of a MAT-file
 costs        the costs of generators and DC lines
 dc_lines     DC lines, with their losses and costs

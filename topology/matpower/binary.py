@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from topology.errors import GridError
-from topology.matpower.statements import NUMERIC, Fields
+from topology.matpower.parser import NUMERIC, Fields
 from topology.tables.text import read_bytes
 
 SUFFIX = ".mat"

@@ -22,8 +22,8 @@ from topology.matpower.costs import read_costs
 from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
 from topology.matpower.extras import account_of, reactive_of, rules_of
 from topology.matpower.interfaces import interface_warnings, read_interfaces
+from topology.matpower.parser import Fields, read_fields
 from topology.matpower.reserves import read_reserves
-from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
 from topology.tables.text import Notation, decoded
 from topology.validation import Element, label, validate_source

@@ -19,11 +19,11 @@ from gridaccord_base.text import suggestion
 from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_state import PLAUSIBLE_PU
 from topology.ac.feeder_switching import FeederBranch, branches_of, buses_behind_heads, rewired
+from topology.contingencies import Security, stated_joints
 from topology.dc import RESISTANCE_LIMIT, SUSCEPTANCE_LIMIT_W_PER_RAD, DcNetwork
 from topology.errors import GridError
 from topology.feeder_model import FEEDER_LIMIT, PER_POSITION, Feeder
 from topology.grid import ELECTRICITY, Terminal, load_site, stated_terminals
-from topology.outages import Security, stated_joints
 from topology.region_files import MOST_ELEMENTS, encode_region
 from topology.regions import Interconnection, RegionGrid
 from topology.units import UNLIMITED_W

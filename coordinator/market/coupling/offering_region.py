@@ -41,8 +41,8 @@ from coordinator.market.offers import MarketRules, StepKind, StepTable
 from coordinator.market.sites import component_at_sites, converted_steps
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.contingencies import SplitRule
 from topology.kron import KronReduction
-from topology.outages import SplitRule
 from topology.regions import RegionGrid
 
 MISPLACED_TOLERANCE_MICRO = 0.5

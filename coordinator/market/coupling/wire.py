@@ -17,7 +17,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
 """The sender number that stands for the hub in errors."""
-_OUTAGES = b"gridaccord/v1/topology/outages\x00"
+_OUTAGES = b"gridaccord/v1/topology/contingencies\x00"
 
 
 def parse[M: Message](kind: type[M], data: bytes, sender: int) -> M:

@@ -13,10 +13,10 @@ import numpy as np
 from gridaccord.simulation.security.bus_tree import BusTree
 from topology.arrays import BoolArray, FloatArray, IntArray, component_labels
 from topology.composites import BACK
+from topology.contingencies import JointOutage, selected_outages
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Grid, NamedOutage
 from topology.lost_infeed import cut_off_buses, lost_infeeds
-from topology.outages import JointOutage, selected_outages
 from topology.pickup import stays_supplied
 
 _NO_BUSES = np.zeros(0, dtype=np.int64)

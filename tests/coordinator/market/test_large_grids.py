@@ -26,10 +26,10 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.studies.clearing.study import Settings, Study
 from tests.coordinator.market.test_flowgate_program import congested_program
 from tests.gridaccord.studies.clearing.test_exact_optimum import random_case
+from topology.contingencies import Security
 from topology.dc import PowerTransferFactors
 from topology.dc_builder import build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
-from topology.outages import Security
 from topology.screening import sieve
 
 RULES = MarketRules()

@@ -15,8 +15,8 @@ from coordinator.market.coupling.wire import integers, parse
 from coordinator.node.setup.founding.parts import Joint, Link, PublicGrid, TieLine
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.contingencies import JointOutage, Security
 from topology.dc import FlowSum
-from topology.outages import JointOutage, Security
 from topology.region_files import check_same_cut
 from topology.regions import Interconnection, RegionGrid
 from topology.units import UNLIMITED_W, W_PER_MW

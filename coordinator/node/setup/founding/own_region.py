@@ -49,10 +49,10 @@ from topology.case_files import BY_AREA, regions_file
 from topology.chain_outages import STATE_SHARES, check_stated_shares
 from topology.codes import UNUSED_RECORD
 from topology.composites import BACK
+from topology.contingencies import JointOutage
 from topology.dc import DcNetwork
 from topology.grid import Case, Grid
 from topology.lost_infeed import split_rule
-from topology.outages import JointOutage
 from topology.regions import cut_network, regions_by_area, regions_from_file
 
 _GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")

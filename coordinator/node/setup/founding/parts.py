@@ -18,9 +18,9 @@ from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import OwnMarket
 from gridaccord_base.settings import Strict
 from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.contingencies import JointOutage
 from topology.dc import FlowSum
 from topology.grid import ELECTRICITY, Terminal
-from topology.outages import JointOutage
 from topology.regions import Interconnection
 
 Hex = Annotated[str, Field(pattern="^([0-9a-f]{2})*$")]
