@@ -1,14 +1,14 @@
 """Plans four periods with three weather years each, beside PyPSA's one stochastic program with HiGHS.
 
-    python -m benchmarks.pathways [--days 21] [--buses 30] [--pypsa-s 130]
+    python -m benchmarks.pathways [--days 21] [--buses 30] [--patience 2.5]
 
 The seed draws a meshed grid whose coal retires while demand and the price of CO2 rise. Wind, sun, batteries and gas
 turbines can be built in each period. Each program reads its own files in a process of its own, and may use two cores.
 Times are wall times with the imports. Memory is the peak of all processes together, which include those of Ray.
 The time of the search itself, by which the workers are compared, leaves out the imports and the start of Ray.
 
-PyPSA is stopped after `--pypsa-s`. Its time and memory are then lower bounds. So the costs are also compared on one
-day, on which a search is killed and resumed too.
+PyPSA is stopped after `--patience` times the time of one worker. Its time and memory are then lower bounds. So the
+costs are also compared on one day, on which a search is killed and resumed too.
 """
 
 from __future__ import annotations
@@ -336,25 +336,24 @@ def _difference(run: Measured, other: Measured) -> float:
 
 
 def criteria(
-    folder: Path, days: int, draw: Callable[[int], System], workers: int, method: str, pypsa_s: float
+    folder: Path, days: int, draw: Callable[[int], System], workers: int, method: str, patience: float
 ) -> Iterator[Criterion]:
     case = written(draw(days), folder / "case")
     day = written(draw(1), folder / "day")
     print("| Program | Total cost | Rounds | Search s | Wall s | Peak MB |\n|---|---|---|---|---|---|")
     one = shown("1 worker", measured(_SEARCH, case, 1))
     many = shown(f"{workers} workers", measured(_SEARCH, case, workers)) if workers > 1 else one
-    peer = shown(f"PyPSA, {method}", measured(_OPTIMIZE, case, method, stops=lambda seconds: seconds > pypsa_s))
+    most_s = patience * one.wall_s
+    peer = shown(f"PyPSA, {method}", measured(_OPTIMIZE, case, method, stops=lambda seconds: seconds > most_s))
     short = shown("one day", measured(_SEARCH, day, 1))
     yield resumes(day, workers, short)
     compared = (many, peer) if peer.cost else (short, shown("PyPSA, one day", measured(_OPTIMIZE, day, method)))
     yield Criterion("the cost is PyPSA's", _difference(*compared) <= GAP, f"it differs by {_difference(*compared):.1e}")
-    # A planner who lacks memory takes one worker, so one run must meet both criteria.
-    best = max(one, many, key=lambda run: (run.peak_mb <= MOST_OF_MEMORY * peer.peak_mb, -run.wall_s))
-    of_run = f"with {1 if best is one else workers} of {workers} workers"
-    speed_up = peer.wall_s / best.wall_s
-    share = best.peak_mb / peer.peak_mb
-    yield Criterion("twice as fast as PyPSA", speed_up >= LEAST_SPEED_UP, f"{speed_up:.2f} times, {of_run}")
-    yield Criterion("a quarter of PyPSA's memory", share <= MOST_OF_MEMORY, f"{share:.2f} of it, {of_run}")
+    # A planner who lacks memory takes one worker, so that run must meet both criteria.
+    speed_up = peer.wall_s / one.wall_s
+    share = one.peak_mb / peer.peak_mb
+    yield Criterion("one worker is twice as fast as PyPSA", speed_up >= LEAST_SPEED_UP, f"{speed_up:.2f} times")
+    yield Criterion("it needs a quarter of PyPSA's memory", share <= MOST_OF_MEMORY, f"{share:.2f} of it")
     if workers > 1:
         speed_up = one.search_s / many.search_s
         yield Criterion(
@@ -363,14 +362,14 @@ def criteria(
 
 
 def main(
-    days: int = 21, buses: int = 30, seed: int = 0, workers: int = 2, method: str = "ipm", pypsa_s: float = 130
+    days: int = 21, buses: int = 30, seed: int = 0, workers: int = 2, method: str = "ipm", patience: float = 2.5
 ) -> None:
     """Print a row for each run, and the verdicts. `method` is the solver of HiGHS for PyPSA: ipm or simplex."""
     logging.disable(logging.WARNING)
     warnings.simplefilter("ignore")
     with TemporaryDirectory() as folder:
         conclude(
-            [*criteria(Path(folder), days, lambda days: drawn_system(seed, buses, days), workers, method, pypsa_s)]
+            [*criteria(Path(folder), days, lambda days: drawn_system(seed, buses, days), workers, method, patience)]
         )
 
 

@@ -127,7 +127,7 @@ REAL_RUNS = (
     Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
     Run("feeder_chains --feeders 2 --households 1", "PASS  each run is verified"),
     Run(
-        "pathways --days 1 --buses 6 --workers 1 --pypsa-s 600",
+        "pathways --days 1 --buses 6 --workers 1 --patience 100",
         "PASS  the search resumes after a kill.*\nPASS  the cost is PyPSA's",
         "as fast as|memory",
     ),
