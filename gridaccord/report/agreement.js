@@ -251,7 +251,7 @@ function showAgreement() {
   const objective = DATA.intervals.map((one) => one.objective_eur_per_h);
   const lacking = objective.filter((value) => !known(value)).length;
   const rounds = DATA.intervals.map((one) => one.rounds), mean = sum(rounds) / (rounds.length || 1);
-  const coupled = DATA.intervals.filter((one) => one.coupled).length, moved = sum(DATA.regions.map((region) => Math.max(0, DATA.transfers[region].settled)));
+  const coupled = DATA.intervals.filter((one) => one.coupled && !one.excluded.length).length, moved = sum(DATA.regions.map((region) => Math.max(0, DATA.transfers[region].settled)));
   const bills = sum(DATA.bills.map((one) => one.bills)), optimum = checkNamed("optimum");
   put("agreement-tiles",
     tile("Coupled", ["coupled", coupled], number(coupled), `of ${plural(labels.length, "interval")}`, "all areas in one market"),

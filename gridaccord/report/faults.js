@@ -25,7 +25,7 @@ function faultCost() {
   return el("p", { id: "fault-cost" }, [
     el("strong", {}, [cost < 0 ? "The faults saved " : "The faults cost ", change, "."]),
     " A study of the same market without them has a total cost of ", inline("faults/without", without, moneyText(without)), ". ",
-    el("span", { class: "soft" }, "Both totals follow the schedules, so they leave out wrong readings and bills. No chain has verified the study.")]);
+    el("span", { class: "soft" }, "Both totals follow the schedules. No chain has verified the study.")]);
 }
 
 function showFaults() {

@@ -35,6 +35,7 @@ _INCOMPARABLE_KEYS = {
     **dict.fromkeys(("strategies", "own_stores"), "a study would run the scenario's code, which a report never does"),
     **dict.fromkeys(("bid_in_parent", "groups", "voltage"), "a study may end its search elsewhere than the run"),
 }
+_OF_BILLS = {FaultKind.FALSE_BILLS, FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.SLOW_TIE_METER}
 _MOST_BUS_INTERVALS = 200_000
 """A larger study would keep the reader waiting for the report."""
 _ROUNDING_SHARE = 1e-5
@@ -101,6 +102,8 @@ def _comparable_scenario(run: RunFolder) -> Scenario:
         raise _IncomparableError("the run's `scenario.yaml` is missing or has changed")
     if run.manifest().get("state") != COMPLETE:
         raise _IncomparableError("the run is unfinished")
+    if any(fault.kind in _OF_BILLS for fault in scenario.faults):
+        raise _IncomparableError("wrong readings or bills move money, and the total cost follows only the schedules")
     for key, reason in _INCOMPARABLE_KEYS.items():
         if getattr(scenario, key):
             raise _IncomparableError(f"with `{key}`, {reason}")

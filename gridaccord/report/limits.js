@@ -38,7 +38,7 @@ function showBindingLimits() {
   if (!count) return dropSection("binding");
   const headings = ["line or limit", "after the outage of", "hours at the limit", `shadow price, ${PER_MWH}`, `saving, ${CURRENCY}/MW`, "first", STUDY ? DATA.period : spanText(0, labels.length - 1)];
   const together = STUDY
-    ? "The saving is that of one more MW, and lines that are named together each need that MW. A darker strip means more time at the limit."
+    ? "The saving is that of one more MW, and lines that are named together each need that MW. A limit after an outage has no saving here: it often binds together with others, and more room at only one may save less. A darker strip means more time at the limit."
     : "Where limits bind together, more room at only one of them may save less.";
   const table = (limits) => filledGrid(headings, limits.map(limitRow), "ssnnnst");
   const rest = dearest.slice(LIMITS_LISTED);

@@ -2,6 +2,9 @@
 
 Parallel circuits, or lines in a row, can be full at the same time. The solver then gives their whole shadow price to
 any one of them, although more room at only that one saves nothing. So such lines have one row.
+
+A study stores only the flows of the intact grid, so it cannot tell which limits are full together after an outage. Such
+a limit has its shadow price, but no saving. Only lines with equal flows and ratings are then named together.
 """
 
 from __future__ import annotations
@@ -36,7 +39,9 @@ def dearest_limits(study: StoredStudy, lines: Sequence[Line], steps: Steps) -> d
     line_of = {line["branch"]: line for line in lines}
     by_limit: dict[Limit, pd.Series[float]] = {}
     for name, (line, outage) in places.items():
-        together = joined.get(line, ())
+        together: Sequence[str] = joined.get(line, ())
+        if outage and len({line_of[other]["limits_mw"][0] for other in together}) > 1:
+            together = ()
         used_mw = 1.0
         if together:
             # If each gets one more MW, the largest gains the smallest share, and its share is all that they can use.
@@ -64,7 +69,8 @@ def _binding(study: StoredStudy, steps: Steps, limit: Limit, price: pd.Series[fl
     shares = {step: share for step, share in enumerate(steps.values((price > 0).astype(float))) if share}
     # Intervals with a weight of zero count for no hours.
     shadow_price = float(price @ hours) / binding_h if binding_h else 0.0
-    return Binding(limit, binding_h, shadow_price, [*shares], [*shares.values()], float(price @ study.cost_hours))
+    saving_per_mw = None if limit.outage else float(price @ study.cost_hours)
+    return Binding(limit, binding_h, shadow_price, [*shares], [*shares.values()], saving_per_mw)
 
 
 def _line_and_outage(limit: str) -> tuple[str, str | None]:

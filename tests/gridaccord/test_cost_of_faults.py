@@ -9,7 +9,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.report import faults
-from gridaccord.results.tables import FOLDER, StoredTables
+from gridaccord.results.table_files import FOLDER, StoredTables
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.test_report import embedded
 from tests.gridaccord.test_report_questions import TABLES
@@ -63,10 +63,11 @@ def test_a_run_without_faults_makes_no_study(tmp_path, monkeypatch):
     ("fault", "keys", "reason"),
     [
         (DEVIATION, {}, "the grid's control has moved power"),
+        ({"kind": "slow_meters", "interval": 0, "share": 0.5, "factor": 0.5}, {}, "wrong readings or bills move money"),
         (OUTAGE, {"commitment": True}, "with `commitment`"),
         (OUTAGE, {"strategies": [{"units": ["gas"], "class": Markup}]}, "with `strategies`"),
     ],
-    ids=["deviation", "commitment", "strategies"],
+    ids=["deviation", "slow meters", "commitment", "strategies"],
 )
 def test_a_run_that_no_study_can_match_names_the_reason(fault, keys, reason, tmp_path):
     assert reason in embedded(run_with(tmp_path, fault, **keys))["fault_cost"]["left_out"]

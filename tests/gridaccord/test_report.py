@@ -201,7 +201,7 @@ def test_a_browser_shows_the_numbers_of_the_tables(run: Path, tables: dict[str, 
     for name in ("consumer_surplus", "congestion_rent"):
         assert {region: float(shown[f"{name}/{region}"]) for region in "123"} == pytest.approx(values[name].to_dict())
     assert "producer_surplus/1" not in shown, "this run has no case with true costs"
-    assert int(shown["coupled"]) == sum(row["coupled"] for row in intervals)
+    assert int(shown["coupled"]) == sum(row["coupled"] and not row["excluded"] for row in intervals)
     assert [float(value) for value in shown["price_range"].split()] == [min(prices), max(prices)]
     assert float(shown["rounds_mean"]) == pytest.approx(sum(row["rounds"] for row in intervals) / 3)
     legs = [row for row in tables["settlements"].to_pylist() if row["settlement"] is not None]

@@ -23,6 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.a
         ([("ab", 0.1, 100), ("bc", 0.3, 120)], {}, ["ab"], None),
         ([("ac", 0.1, 50), ("ac2", 0.1, 50)], {"security": "n-1"}, ["ac", "ac2"], "one of them"),
         ([("ac", 0.1, 40), ("ac2", 0.1, 70)], {"security": "n-1"}, ["ac"], "ac2"),
+        ([("ac", 0.2, 40), ("ac2", 0.1, 80)], {"security": "n-1"}, ["ac"], "ac2"),
     ],
 )
 def test_lines_that_are_full_together_share_one_saving(lines, keys, names, outage, tmp_path):
@@ -35,8 +36,17 @@ def test_lines_that_are_full_together_share_one_saving(lines, keys, names, outag
     wider = [{"change": "line", "id": line, "rating_mw": mw + 1} for line, _, mw in lines if line in names]
     after = ga.Study(case, changes=wider, **keys).simulate()
     saving = before.totals["total_cost"] - after.totals["total_cost"]
-    assert limit["saving_per_mw"] == pytest.approx(saving, rel=1e-4)
+    assert limit["saving_per_mw"] == (None if outage else pytest.approx(saving, rel=1e-4))
     assert limit["shadow_price"] * limit["hours"] == pytest.approx(saving, rel=1e-4)
+
+
+def test_no_saving_is_promised_for_one_of_two_limits_after_outages(tmp_path):
+    """Each line must carry all 50 MW if the other fails. So more room on only one of them saves nothing."""
+    ga.Study(case_of(200, ("ac", 0.1, 50), ("ac2", 0.05, 50)), security="n-1").simulate(output=tmp_path, workers=1)
+    assert gridaccord("report", tmp_path).code == 0
+    assert {limit["saving_per_mw"] for limit in data_of(tmp_path / "report.html")["binding_limits"]["dearest"]} == {
+        None
+    }
 
 
 @in_a_browser
