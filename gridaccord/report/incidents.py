@@ -99,10 +99,19 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     others += [_kept_days(record)] if record.folder.kept_from_ms else []
     store_diagnostics(run, Origin.RESULTS, [*(notice.text for notice in notices), *others, *notes_on_defaults(run)])
     notices = [notice for notice in notices if notice.kind not in _KINDS_WITHOUT_ROWS]
+    notices += _unsecured_before_0_11(record)
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
     return complete_manifest(run, write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows}))
+
+
+def _unsecured_before_0_11(record: RunRecord) -> Iterator[Notice]:
+    """Earlier chains left out the outages of units and links. Such a run has stored a warning, which has a row too."""
+    starts_s = [ended.interval.start_s for ended in record.hub.ended]
+    for warning in stored_diagnostics(record.folder.path, Origin.INPUT):
+        if starts_s and warning.code == "injection-outage-not-secured":
+            yield Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), warning)
 
 
 def _has_pickup(record: RunRecord) -> bool:

@@ -1,5 +1,6 @@
 """`report` keeps the tables of a release's run. `--resume` begins such a run again, and loses none of its files."""
 
+import json
 import shutil
 from pathlib import Path
 from unittest.mock import Mock
@@ -61,6 +62,18 @@ def test_a_report_keeps_the_stored_tables_even_without_the_case(work_in, commit)
     assert columns("run").items() >= stored.items()
     # The page needs tables and columns that the first three releases lack.
     assert (files("run/tables") == before) == (commit in RELEASES[3:])
+
+
+def test_new_tables_have_the_row_for_outages_that_the_chains_left_out(since_0_10):
+    file = Path("run/diagnostics/input.json")
+    text = "outages of units or links, which the market does not secure: 1 (block)"
+    stored = read_json(file)
+    stored["diagnostics"].append(stored["diagnostics"][0] | {"code": "injection-outage-not-secured", "text": text})
+    file.write_text(json.dumps(stored))
+    shutil.rmtree("run/tables")
+    assert is_verified("run")
+    [row] = (row for row in pq.read_table("run/tables/warnings.parquet").to_pylist() if row["kind"] == "unsecured")
+    assert (row["text"], row["intervals"]) == (text, pq.read_table("run/tables/intervals.parquet").num_rows)
 
 
 def test_a_report_keeps_the_tables_of_parts(since_0_10):
