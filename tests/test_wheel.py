@@ -47,7 +47,7 @@ def test_each_module_imports_with_the_declared_libraries_or_an_extra(installed, 
 
     files = [file.removesuffix(".py").removesuffix("/__init__") for file, _ in sources() if "__main__" not in file]
     optional = failing(file.replace("/", ".") for file in files)
-    for_invoices = {name for name in optional if re.match(r"gridaccord\.billing\.(sending\.|documents\.pdf)", name)}
+    for_invoices = {name for name in optional if re.match(r"gridaccord\.retail\.(sending\.|documents\.pdf)", name)}
     assert optional - for_invoices == {"gridaccord.simulation.environment", "topology.pypsa.csv_importer"}
     assert not failing(for_invoices, "invoices")
 
