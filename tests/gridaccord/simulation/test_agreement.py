@@ -66,7 +66,8 @@ def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
     study = STUDIES[name]()
     direct, row = study.simulate(), row_of(run_day(study.scenario, COUPLING, study.case))
     coupled = study.simulate(coupled=True)
-    assert np.allclose(direct.lmp, coupled.lmp, rtol=0, atol=1e-5)
+    # With losses, the two ways end at different points within the tolerance of the loss factors.
+    assert np.allclose(direct.lmp, coupled.lmp, rtol=1e-4 if study.scenario.losses else 0, atol=1e-5)
     wanted = [row[key] for key in ("production_cost", "flexed_cost", "shed_mwh", "profit")]
     # Two examples have equal offers of different kinds. Only the coupling picks the same ones as a sweep.
     for result in (coupled,) if name in ("strategies", "community") else (coupled, direct):

@@ -21,11 +21,11 @@ from tests.support.run_records import table_rows
 
 pytestmark = pytest.mark.slow
 _FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {
-    "usual prices": ("party.suspension_terms._median_prices", lambda prices: dict.fromkeys(prices, 49 * MICRO)),
-    "has not fixed": ("party.region_duty.suspension_prices", lambda terms: replace(terms, fixed_price=MICRO)),
-    "square: off by": ("party.suspended_market._loss", lambda loss: 2 * loss),
+    "usual prices": ("validator.suspension_terms._median_prices", lambda prices: dict.fromkeys(prices, 49 * MICRO)),
+    "has not fixed": ("validator.region_duty.suspension_prices", lambda terms: replace(terms, fixed_price=MICRO)),
+    "square: off by": ("validator.suspended_market._loss", lambda loss: 2 * loss),
     "no suspension price": ("statements.suspension.Suspension.for_clearing", lambda _: None),
-    "other limits": ("party.region_party.boundary_exports", lambda ends: (replace(ends[0], lowest_w=-1),)),
+    "other limits": ("validator.region_party.boundary_exports", lambda ends: (replace(ends[0], lowest_w=-1),)),
     "net electricity in Wh": ("chain.region.billed_energy.within_int64", lambda number: number // 2),
     "price of electricity": ("chain.region.billed_energy.Bills.paid_micro", lambda amount: 2 * amount),
     "amount for electricity": ("chain.sheets.formula.worth_micro", lambda amount: amount + MICRO),

@@ -64,7 +64,7 @@ CHANGES = {
     "seed": (1, {}),
     "start": (hour(1), {}),
     "intervals": (1, {}),
-    "convention": ("matpower", {}),
+    "convention": ("pglib", {}),
     "security": ("n-1", {}),
     "monitored": (["bc"], {"security": "n-1"}),
     "monitored_from_kv": (220, {"security": "n-1"}),
@@ -95,7 +95,7 @@ CHANGES = {
     "co2_price": (30, {}),
     "co2_limit_t": (20_000, {}),
     "batteries": ([AT | {"power_mw": 5, "energy_mwh": 9}], {}),
-    "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 6}], {}),
+    "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 4, "arrives": 18, "leaves": 1}], {}),
     "heat_pumps": (
         [AT | {"power_mw": 5, "heat_capacity_mwh_per_k": 3, "heat_loss_mw_per_k": 0.2, "outside_c": [5]}],
         {},
@@ -202,7 +202,8 @@ def swept(given, key, _):
     for part in key.split("."):
         value = value[part]
     seeds, parameters = ([value], {}) if key == "seed" else (None, {key: [value]})
-    (one,) = ga.make_sweep("keys", given, parameters | {"study.foresight": [False]}, seeds).combinations
+    parameters |= {"study.foresight": [False], "study.count_rounds": [is_coupled(key)]}
+    (one,) = ga.make_sweep("keys", given, parameters, seeds).combinations
     row = run_combination(one, one.scenario.read_case())
     assert "error" not in row, row["error"]
     return {name: value for name, value in row.items() if name not in (key, "seconds")}
