@@ -8,8 +8,9 @@ the MATPOWER tables itself. Outages that split the grid are left out. CPU time s
     python -m benchmarks.contingencies --secured [--cases 118_ieee,rts]
 
 With `--secured`, studies clear PGLib cases as they are published, and each hour of the RTS day, with `n-1` and with
-`n-1,units`. pypowsybl then takes each dispatch through every outage of a branch or unit, with its default load flow.
-That distributes the slack by `max_mw`. The security check must have listed each overload that pypowsybl finds.
+`n-1,units`. pypowsybl then takes each dispatch through every outage of a branch or unit, and distributes the slack as
+our rule does: by the market's shares, or else by the units' room. The security check must have listed each overload
+that pypowsybl finds.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from __future__ import annotations
 import time
 import warnings
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
@@ -62,6 +63,7 @@ _SECURED_CASES = (
 )
 _RTS_DAY = Path(__file__).parents[1] / "examples/rts_gmlc/2020-01-27"
 _SURE_MW = 0.01
+_TINY_MW = 2e-4
 _SECURED_COLUMNS = (
     Column("case", "case"),
     Column("security", "security"),
@@ -175,11 +177,12 @@ def measure(name: str) -> Row:
 
 
 def _peer_excess_mw(
-    tables: Sequence[FloatArray], grid: Grid, dispatch_mw: pd.Series[float]
+    tables: Sequence[FloatArray], grid: Grid, dispatch_mw: pd.Series[float], shares: Mapping[str, float]
 ) -> dict[str, dict[str, float] | None]:
     """Return the overloads after each outage, by our names. They are None if pypowsybl finds no solution."""
     demand_mw = np.array([-dispatch_mw.get(load_name(bus.id), 0.0) for bus in grid.buses])
-    unit_mw = np.array([dispatch_mw.get(unit.id, 0.0) for unit in grid.resources])
+    # pypowsybl lets no unit respond that has exactly 0 MW.
+    unit_mw = np.array([dispatch_mw.get(unit.id, 0.0) or _TINY_MW * (unit.id in shares) for unit in grid.resources])
     network, ids = _peer_network(tables, grid, demand_mw, unit_mw)
     lines = {ids[line.id]: line for line in grid.branches if line.in_service}
     outages = {peer_id: line.id for peer_id, line in lines.items()}
@@ -189,16 +192,27 @@ def _peer_excess_mw(
         seen[unit.bus] += 1
         if unit in grid.producers:
             outages[peer_id] = f"unit-{unit.id}"
+        share = shares.get(unit.id, 0.0)
+        control: dict[str, float] = {"participate": share > 0, "participation_factor": share} if shares else {}
         if lowest_mw < highest_mw < unit.max_mw:
             # The weather limits the power of a farm, but does not change its size.
             network.update_generators(id=peer_id, max_p=unit.max_mw)
-            network.create_extensions("activePowerControl", id=peer_id, participate=True, max_target_p=highest_mw)
+            control["max_target_p"] = highest_mw
+        if control:
+            network.create_extensions("activePowerControl", id=peer_id, **{"participate": True} | control)
     analysis = pypowsybl.security.create_analysis()
     analysis.add_single_element_contingencies([*outages])
     excess_mw: dict[str, dict[str, float] | None] = dict.fromkeys(outages.values())
     # By default, pypowsybl hides up to 10 % of overload on a line that is full before the outage.
     reporting = pypowsybl.security.IncreasedViolationsParameters(1e-7, 0, 0, 0, 0)
-    parameters = pypowsybl.security.Parameters(increased_violations_parameters=reporting)
+    balance = pypowsybl.loadflow.BalanceType
+    slack = (
+        balance.PROPORTIONAL_TO_GENERATION_PARTICIPATION_FACTOR
+        if shares
+        else balance.PROPORTIONAL_TO_GENERATION_REMAINING_MARGIN
+    )
+    flow = pypowsybl.loadflow.Parameters(balance_type=slack)
+    parameters = pypowsybl.security.Parameters(flow, increased_violations_parameters=reporting)
     for peer_id, after in analysis.run_dc(network, parameters).post_contingency_results.items():
         if after.status.name in ("CONVERGED", "NO_IMPACT"):
             overloaded = (row for row in after.limit_violations if row.subject_id in lines)
@@ -220,7 +234,9 @@ def measure_secured(name: str, security: str) -> Row:
         for row in violations[violations.index == start].to_dict("records"):
             listed_mw.setdefault(row["outage"], {})[row["branch"]] = row["excess_mw"]
         tables = _tables_of_hour(case.grid, timed) if name == "rts" else _published_tables(name)
-        for outage, theirs_mw in _peer_excess_mw(tables, case.grid, dispatch_mw).items():
+        awarded = result.pickup_shares[result.pickup_shares.index == start]
+        shares = {str(unit): float(share) for unit, share in awarded.sum().items() if share}
+        for outage, theirs_mw in _peer_excess_mw(tables, case.grid, dispatch_mw, shares).items():
             ours_mw = listed_mw.get(outage, {})
             if "" in ours_mw or theirs_mw is None:
                 counts["lacking" if "" in ours_mw else "unsolved"] += 1

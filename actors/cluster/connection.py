@@ -59,7 +59,8 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
     chosen = chosen_address(address)
-    _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
+    head = os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen
+    _check_answers(head)
     if is_own_cluster(address):
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
@@ -75,13 +76,13 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
             _start(chosen, num_cpus=own_cpus, resources={"TPU": 0}, _system_config=dict(_WITHOUT_STATISTICS))
         return
     _read_environment()  # An earlier local cluster has left its demand for a token in Ray's settings.
+    _check_token_modes(head)
     with TemporaryDirectory() as folder:
         sources = Path(folder) / "gridaccord.zip"
         sources.write_bytes(source_archive())
         # A machine that joins later would otherwise try to fetch the sources of finished jobs. Ray has deleted those,
         # and would remember the failure for all later jobs with the same sources.
         _start(chosen, runtime_env={"working_dir": str(sources), "config": {"eager_install": False}})
-    _check_token_modes(chosen)
     _fetch_sources_in_turn()
 
 
@@ -141,17 +142,17 @@ def _demanding_token() -> Iterator[None]:
 def _check_token_modes(address: str) -> None:
     """Raise ServiceError if this process demands a token, but the cluster has none.
 
-    Ray lets such a process join. The process then refuses the calls of workers, and waits for their results for ever.
+    Ray refuses such a process too, but only after many attempts, and without saying which side lacks the token.
     """
-    if "://" in address or not _private(_TOKEN_LOADER)().has_token() or not _answers_without_token():
+    has_port = "://" not in address and ":" in address
+    demands_token = os.environ.get(_AUTH_MODE, "token") == "token" and _private(_TOKEN_LOADER)().has_token()
+    if not (has_port and demands_token and _answers_without_token(address)):
         return
-    ray.shutdown()
     problem = f"the Ray cluster at {address} uses no token, but this process demands one"
     raise ServiceError(f"{problem}; start the cluster with {_AUTH_MODE}=token, or set {_AUTH_MODE}=disabled here")
 
 
-def _answers_without_token() -> bool:
-    head = ray.get_runtime_context().gcs_address
+def _answers_without_token(head: str) -> bool:
     with suppress(grpc.RpcError), grpc.insecure_channel(head, [("grpc.enable_http_proxy", 0)]) as channel:
         ask: Any = channel.unary_unary("/ray.rpc.NodeInfoGcsService/GetClusterId")
         ask(b"", timeout=_ANSWER_S)

@@ -23,6 +23,7 @@ from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory
 from topology.dc import DcNetwork
 from topology.grid import TERMINAL, is_stated_loss, terminal_site
+from topology.lost_infeed import with_splits
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
@@ -160,7 +161,7 @@ def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcom
     interval = ended.interval
     grid = record.at(ended, as_coupled=True).study.grid
     opened = grid.branches_of(ended.ties_out)
-    network = grid.network.without_branches(opened)
+    network = with_splits(grid.network.without_branches(opened)) if opened.size else grid.network
     in_service = np.delete(np.arange(grid.network.branch_count), opened)
     now, stated = (
         limits[limits.is_priced_room].on_lines(in_service)

@@ -145,7 +145,5 @@ def test_no_pay_is_taken_back(week, tmp_path):
     outcome = Outcome.of(week, tmp_path)
     assert not faults(outcome, oracle.wrong_incomes, oracle.misplaced_money, oracle.unfair_charges)
     assert not faults(outcome, oracle.failures_of_report)
-    # The curtailed solar park rounds its set point, and gives 884 Wh too little. The hydro plant replaces them at 40.
-    # The coast pays at most twice its price of 5, so a first deficit also makes the plant's owner cover this rent.
-    rent_eur = -884e-6 * (40 - 2 * 5) if week.mishaps[0].trouble is Trouble.ENGINE_FAILED else 0
-    assert outcome.books["upland"].charged_eur(Reason.DEFICIT) == pytest.approx(rent_eur, abs=0.01)
+    # A deviation has the price at the border, without a cap. So the region that covers it is left with no deficit.
+    assert outcome.books["upland"].charged_eur(Reason.DEFICIT) == pytest.approx(0, abs=0.01)

@@ -30,11 +30,13 @@ def test_a_failed_start_gives_one_line(monkeypatch, address, failure, line):
 
 
 AFTER_A_LOCAL_CLUSTER = """
+import os
 from unittest.mock import patch
 from ray._raylet import AuthenticationTokenLoader
 from actors.cluster.connection import connect
 with patch("ray.init", lambda **_: print(AuthenticationTokenLoader.instance().has_token())), patch("ray.nodes", list):
     connect("local")
+    os.environ["RAY_AUTH_MODE"] = "disabled"
     connect("auto")
 """
 

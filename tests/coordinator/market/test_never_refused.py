@@ -178,8 +178,8 @@ def check_market(seed, market=None, ways=WAYS):
         assert found == pytest.approx(cost, abs=1 + watts * grain), (seed, way.__name__)
         flow_w, network = clearing.flow_w(market.network), market.network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
-        # A single hub prices a rounded dispatch, so its grain of a flow has a watt more for each rounded step.
-        assert excess_w.max() <= 2 + grain + network.bus_count * (way is flat), (seed, way.__name__)
+        # Each hub prices a rounded dispatch, so its grain of a flow has a watt more for each rounded step.
+        assert excess_w.max() <= 2 + grain + network.bus_count * (way is not alone), (seed, way.__name__)
         assert max(grain, excess_w.max()) <= PROMISED_W, (seed, way.__name__)
 
 

@@ -98,7 +98,7 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
-@pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}"])
+@pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}", "tie-named-{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", [{}, {"day_ahead": True}], ids=str)
 @pytest.mark.parametrize("how", ["named", "selected"])
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])

@@ -45,6 +45,7 @@ except GridAccordError as error:
 del os.environ["RAY_AUTH_MODE"]
 with connected("local", 1):
     pass
+os.environ["RAY_AUTH_MODE"] = "disabled"
 pq.write_table(sweep(read_sweep(file), folder / "results", address=sys.argv[3]), folder / "returned.parquet")
 """
 
@@ -135,7 +136,8 @@ def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) ->
     """The program has had a local Ray before, whose token it must not demand from the workers of this cluster."""
     file = sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1])
     command = [sys.executable, "-c", SWEEP_IN_PYTHON, file, tmp_path, nodes.address]
-    ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=WITHIN_S, check=True)
+    ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=WITHIN_S, check=False)
+    assert ran.returncode == 0, ran.stderr
     assert re.search(r"SweepWarning: .*1 of 2 combinations failed; .* error is: no agreement within 1", ran.stderr)
     assert "uses no token, but this process demands one" in ran.stdout
     good, failed = pq.read_table(tmp_path / "returned.parquet").to_pylist()
