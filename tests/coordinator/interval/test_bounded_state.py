@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from coordinator.interval.chain.sheets import settling
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import GenesisError
@@ -26,7 +27,9 @@ def entries(chain) -> Counter[bytes]:
 
 
 @pytest.mark.heavy
-def test_the_states_of_hub_and_regions_stop_growing(tmp_path):
+def test_the_states_of_hub_and_regions_stop_growing(tmp_path, monkeypatch):
+    # No region declares here, so each sheet waits until its deadline. That is as short as the window.
+    monkeypatch.setattr(settling, "PATIENCE_S", WINDOW * 3600)
     write_grid(tmp_path)
     _, hours = small_hours(tmp_path, 1, PERIOD)
     net = IntervalNet(

@@ -47,6 +47,8 @@ class MemberParty(RegionParty):
         """Compute the SUBMIT message, once every hub has all hashes of offers. `commit` is the topic of that step."""
         lines = [line for line in watched.lines if line < self._known.grid.network.branch_count]
         try:
+            # The hub has fixed the interval's rules by now.
+            self._member.use_rules(self._known.rules)
             self._member.watch(integers(lines))
             self._messages[replace(commit, step=Step.SUBMIT)] = Submitted((), self._member.submit()).encode()
             self._awaits = replace(commit, step=Step.DECISION)
