@@ -350,7 +350,8 @@ class ScheduledTables:
 
 def is_alone_on_sheet(region: RegionHistory, interval: Interval) -> bool:
     """Return whether the hub pays for all of a region's net energy, and not only for its deviation."""
-    return region.is_on_sheet(interval) and region.schedules[interval].is_alone
+    # A region that has joined later, or has left, lacks the schedules of some intervals.
+    return region.is_on_sheet(interval) and interval in region.schedules and region.schedules[interval].is_alone
 
 
 def _shared(amount: float, weights: FloatArray) -> FloatArray:

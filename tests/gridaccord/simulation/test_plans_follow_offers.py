@@ -369,16 +369,19 @@ def test_a_strategy_reads_the_prices_of_the_forecast_and_not_those_of_real_time(
 
 
 @pytest.mark.heavy
-def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
+def test_a_strategy_without_a_copy_is_refused_unless_that_is_accepted(tmp_path):
     class Generating(Bid):
         def __init__(self):
             super().__init__(1)
             self.mark_ups = (mark_up for mark_up in range(9))
 
+    with pytest.raises(ga.GridAccordError, match=r"no right result: .* at cost in plans.*mid"):
+        ga.Study(EVENING, commitment=True).simulate({"mid": Generating})
+    keys = {"commitment": True, "accept": ["uncopyable-strategy"]}
     with pytest.warns(StudyWarning, match="at cost in plans.*mid"):
-        assert ga.Study(EVENING, commitment=True).simulate({"mid": Generating}).prices["a"].max() == pytest.approx(46)
+        assert ga.Study(EVENING, **keys).simulate({"mid": Generating}).prices["a"].max() == pytest.approx(46)
     write_csv_folder(ga.Study(EVENING).case, tmp_path / "case")
-    study = ga.Study(tmp_path / "case", commitment=True, strategies=[{"units": ["mid"], "class": Generating}])
+    study = ga.Study(tmp_path / "case", strategies=[{"units": ["mid"], "class": Generating}], **keys)
     warnings = prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False).warnings
     assert any("at cost in plans" in text for text in warnings)
 

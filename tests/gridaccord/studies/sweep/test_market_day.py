@@ -60,7 +60,7 @@ def test_it_is_the_same_each_time_and_the_seed_does_not_move_batteries() -> None
         Scenario(name="other", case=JANUARY, intervals=HOURS, seed=1, batteries=SITES, commitment=False).model_copy(
             update={"devices": Scenario(name="x", case=JANUARY).devices.model_copy(update={"flexible_share": 0.0})}
         ),
-        Study(),
+        COUPLED,
         read_case(JANUARY),
     )
     assert again.intervals == day().intervals
