@@ -14,6 +14,7 @@ day        the calculations for one day
 rest_of_day  the calculations for the rest of a day that has its plan
 feeder_day  the calculations with which a feeder registers in its parent's plan
 kept_diagnostics  keeps the diagnostics of the latest plans
+kept_prices  keeps the prices that the latest plans expect after their day
 planner    registers an owner's resources, and plans the day with the other regions
 feeder_planner  registers a feeder's resources, and sends them to its parent
 timetable  the days that a gateway plans, and when

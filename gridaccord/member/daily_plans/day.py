@@ -88,6 +88,8 @@ class Request:
     """Gets the diagnostics before the registration, and again before the rounds. It may raise an error."""
     after: Interval | None = None
     """If new terms divide a day: the part before this one, for which the organization has just registered."""
+    foreseen: Mapping[str, Sequence[int]] = field(default_factory=dict)
+    """The prices in the look-ahead of the plan that ends as the day begins, in that plan's steps."""
 
 
 @dataclass(frozen=True)
@@ -262,6 +264,8 @@ class DayInPlanning:
         views = on_chain.records.view, self._terms.views.hub
         has_rules = all(rule.applies(view) for rule in (Rule.PRICING_RUN, Rule.REHEARSED_AWARDS) for view in views)
         day = replace(self._region_day(on_chain), is_before_v10=not has_rules)
+        if has_rules and request.foreseen and self._course.plans[-1].assets.duration_s == self._period_s:
+            day = replace(day, foreseen=request.foreseen)
         self.warnings += self.store_doubts(day.assets)
         interchange = self._interchange(day.assets)
         looking = cache(lambda count: with_interchange(self._looking_ahead(day, count), interchange))

@@ -184,6 +184,7 @@ class NewPlans:
             span,
             reports=Reports(self._reports().levels, dict.fromkeys(facts.failed, 0)),
             give_up_s=give_up_s,
+            foreseen=planner.foreseen(course, span),
         )
         inputs = planner.calls.organization, planner.terms(views), request, course, planner.say, running
         rest = await asyncio.to_thread(RestInPlanning, *inputs)
@@ -195,7 +196,9 @@ class NewPlans:
             if running.priced:
                 await instruct(planner.calls, [*rest.instructions(outcome.planned.plan, course.books)])
             else:
-                await set_plan(planner.calls, rest.plan_of(outcome))
+                planned = rest.plan_of(outcome)
+                planner.kept_prices.keep(planned, outcome.planned.prices or {})
+                await set_plan(planner.calls, planned)
         finally:
             await rounds.leave()
         return rest.result_of(outcome, running)

@@ -40,6 +40,7 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import FIRST_TERMS
 from coordinator.node.setup.trading import check_trading
+from coordinator.scheduling.pricing.planned import SitePrices
 from coordinator.scheduling.stage import Say, quiet
 from gridaccord.audit.meter_keys import state_folder
 from gridaccord.audit.run_ledgers import LEDGER, open_view
@@ -47,6 +48,7 @@ from gridaccord.member import codes
 from gridaccord.member.daily_plans.course import Course
 from gridaccord.member.daily_plans.day import Begin, DayInPlanning, Request, Result
 from gridaccord.member.daily_plans.kept_diagnostics import KeptDiagnostics
+from gridaccord.member.daily_plans.kept_prices import KeptPrices
 from gridaccord.member.daily_plans.terms import RegionTerms, Views
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -112,6 +114,7 @@ class Planner:
         # A gateway with a key of its own may only read the folders of the chains.
         writable = state_folder(home.path, self.region) if has_gateway_key(home.path) else None
         self._kept = KeptDiagnostics(writable or home.chain_folder(self.region))
+        self.kept_prices = KeptPrices(writable or home.chain_folder(self.region))
         self.calls = calls or NodeCalls(home.path, self.region)
 
     @cached_property
@@ -208,6 +211,8 @@ class Planner:
             may_trade = request.forecast.is_priced and not request.alone
             self._check_signed_trade(request, hub, on_chain, None if may_trade else ())
         course = await Course.read(self.calls, region, on_chain, request.day)
+        if is_operator:
+            request = replace(request, foreseen=self.foreseen(course, request.day))
         terms = self.terms(views)
         day = await asyncio.to_thread(DayInPlanning, self.calls.organization, terms, request, course, self.say)
         request.approve([*day.warnings, *(day.store_doubts(day.models.assets) if is_operator else ())])
@@ -230,6 +235,7 @@ class Planner:
             self._check_signed_trade(request, hub, on_chain, signers)
             result = day.result_of(outcome, planned)
             self._kept.keep(planned, result.diagnostics)
+            self.kept_prices.keep(planned, outcome.planned.prices or {})
             await set_plan(self.calls, planned)
             await sign_result(self.hub, planned)
         except CallFailed:
@@ -239,6 +245,12 @@ class Planner:
             raise
         await rounds.leave()
         return result
+
+    def foreseen(self, course: Course, day: Interval) -> SitePrices:
+        """Return the prices that the plan before a day expects for it. After a gap, there are none."""
+        if not course.plans or (last := course.plans[-1]).day.end_s != day.start_s:
+            return {}
+        return self.kept_prices.after(course.books.joint_plan(last.day) or last)
 
     async def _await_owners(self, day: DayInPlanning, most_s: float) -> None:
         with suppress(TimeoutError):
