@@ -83,7 +83,7 @@ def test_a_region_is_an_island_for_two_hours() -> None:
     for agreement, hour in zip(net.agreements(), day, strict=True):
         is_island = hour in day[1:3]
         assert (agreement.regions[1].amount == 0) == is_island
-        carried = {name for (name, _, _), tie in zip(net.tie_ends(), agreement.ties, strict=True) if tie.power_w}
+        carried = {end.name for transfer in agreement.regions for end in transfer.ends if end.export_w}
         assert carried.isdisjoint(OF_REGION_2) == is_island
         assert "tie-118" in carried
         assert (abs(net_export_w(net, 1, hour)) <= RULES.tolerance_w * 24) == is_island

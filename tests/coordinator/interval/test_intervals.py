@@ -5,21 +5,23 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 from random import Random
+from statistics import fmean
 
 import pytest
 
-from coordinator.interval.chain.exchange_before_v10 import Exchanges
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.statements.decisions import ROUNDED_FLOWS, TieSchedule
+from coordinator.interval.chain.sheets.books import find_sheet
+from coordinator.interval.statements.decisions import ROUNDED_FLOWS, Transfer
 from coordinator.interval.statements.schedules import Curve, Metered
+from coordinator.interval.statements.sheets import End
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.fixed_point import divide_half_even
-from coordinator.market.offers import build_book, tabulate
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO, build_book, tabulate
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
 from gridaccord.verification.transfer_rules import rounding_micro
 from tests.coordinator.interval.interval_chain import COLLATERAL
@@ -28,6 +30,7 @@ from tests.coordinator.interval.tree.support import OPENS_S, curves
 from tests.support.random_grids import Recipe, make_market
 from topology.case_files import choose_regions, read_case
 from topology.dc_builder import build_dc_network
+from topology.grid import ELECTRICITY
 from topology.regions import RegionCut, cut_network
 
 pytestmark = pytest.mark.slow
@@ -214,22 +217,26 @@ def test_an_excluded_region_exchanges_nothing_if_its_collateral_is_too_small() -
 def test_metered_exchange_is_settled_while_the_next_interval_is_coupled() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, tie_meters=TIE_METERS)
-    first, ends = day[0][0], net.tie_ends()
+    first = day[0][0]
     offer_all(net, day[0])
     net.run(first)
-    schedule = net.agreements()[0].ties
-    net.tie_rows = lambda number, interval: tie_readings(net, number, schedule) if interval == first else None
+    agreed = net.agreements()[0].regions
+    net.tie_rows = lambda number, interval: (
+        tie_readings(net, number, agreed[number].ends) if interval == first else None
+    )
     offer_all(net, day[1])
     net.run(day[1][0])
     for _ in range(12):
         net.step()
-    assert Exchanges.of(net.hub.state.view).find(first) is None
-    expected = [sum(agreement.regions[number].amount for agreement in net.agreements()) for number in range(3)]
-    for (_, near, far), tie in zip(ends, schedule, strict=True):
-        amount = divide_half_even(MORE_WH * 3600 * tie.price, 3600 * 10**6 << 20)
-        expected[near] += amount
-        expected[far] -= amount
-    assert [net.neutral(number) for number in range(3)] == expected
+    sheet = find_sheet(HubIntervals.of(net.hub.state.view), first)
+    dues = [sheet.entry(number).result.due(ELECTRICITY) for number in range(3)]
+    deviations_wh = [sum(more_wh(net, number).values()) for number in range(3)]
+    assert [(due.deviation_wh, due.is_pending) for due in dues] == [(energy_wh, False) for energy_wh in deviations_wh]
+    transfers = [sum(agreement.regions[number].amount for agreement in net.agreements()) for number in range(3)]
+    received = [net.neutral(number) - transfers[number] for number in range(3)]
+    assert received == [due.beyond_transfer_micro for due in dues]
+    assert received == pytest.approx(deviations_micro(deviations_wh, agreed), abs=2)
+    assert sum(received) == 0
     for chain in (net.hub, *net.regions):
         check_books(chain.state.tree)
 
@@ -251,13 +258,29 @@ MORE_WH = 7_000
 """Energy that each tie-line carries beyond its schedule, according to the meters at both ends."""
 
 
-def tie_readings(net: IntervalNet, number: int, schedule: tuple[TieSchedule, ...]) -> tuple[Metered, ...]:
-    rows = []
-    for (name, near, far), tie in zip(net.tie_ends(), schedule, strict=True):
-        if number in (near, far):
-            carried = tie.power_w + MORE_WH
-            rows.append(Metered(name, carried if number == far else -carried))
+def more_wh(net: IntervalNet, number: int) -> dict[str, int]:
+    """Return a region's export beyond the schedule, by tie-line."""
+    return {
+        name: MORE_WH if number == near else -MORE_WH for name, near, far in net.tie_ends() if number in (near, far)
+    }
+
+
+def tie_readings(net: IntervalNet, number: int, ends: tuple[End, ...]) -> tuple[Metered, ...]:
+    rows = (Metered(end.name, -end.export_w - more_wh(net, number)[end.name]) for end in ends)
     return tuple(sorted(rows, key=lambda row: row.resource))
+
+
+def deviations_micro(deviations_wh: list[int], agreed: tuple[Transfer, ...]) -> list[float]:
+    """Value each deviation at the mean price of the region's exchange. A surplus moves it towards its best end."""
+    worths, rooms = [], []
+    for energy_wh, transfer in zip(deviations_wh, agreed, strict=True):
+        exported_w = sum(end.export_w for end in transfer.ends)
+        weights = [abs(end.export_w) * (end.export_w * exported_w > 0) for end in transfer.ends]
+        at_ends = [energy_wh * end.price / (MICRO << PRICE_BITS) for end in transfer.ends]
+        worths.append(fmean(at_ends, weights))
+        rooms.append(max(at_ends) - worths[-1])
+    assert 0 < -sum(worths) < sum(rooms), "the ends explain all of the surplus"
+    return [worth - sum(worths) * room / sum(rooms) for worth, room in zip(worths, rooms, strict=True)]
 
 
 def net_export_w(net: IntervalNet, number: int, hour: Hour) -> int:

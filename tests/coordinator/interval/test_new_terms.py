@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.interval.chain.before_v10.accounts import ACCOUNT_KEY, Account
-from coordinator.interval.chain.before_v10.matching import is_ordinary
 from coordinator.interval.chain.exchange_before_v10 import Exchanges
+from coordinator.interval.chain.sheets.books import find_sheet
 from coordinator.interval.chain.terms import check_terms
 from coordinator.interval.statements.changes import TieLine
 from coordinator.interval.statements.schedules import Metered
@@ -31,8 +30,9 @@ def test_a_region_joins_and_the_market_loses_no_interval(tmp_path):
     assert (valley.hub.ended.coupled, valley.hub.absent) == (True, ())
     assert [valley.schedule(2, name) for name in ("hydro", "square", "green")] == [(500, 50), (-400, 50), (-100, 50)]
     assert valley.settle(3) == {"upland": 65, "town": -60, "village": -5}
-    accounts = [Account.decode(value) for _, value in valley.hub.records.items(ACCOUNT_KEY)]
-    assert [is_ordinary(account.stakes) for account in accounts] == [True] * 4, "no interval was suspended"
+    bases = [find_sheet(valley.hub, hour(number)).basis for number in range(4)]
+    assert [basis.coupled for basis in bases] == [(0, 1), (0, 1), (0, 1, 2), (0, 1, 2)]
+    assert [basis.is_full for basis in bases] == [True] * 4, "no interval was suspended"
     for chain in (valley.net.hub, *valley.net.regions):
         check_books(chain.state.tree)
 

@@ -81,7 +81,9 @@ def failures(record: RunRecord) -> dict[str, list[Failure]]:
 def test_a_run_passes_every_check_and_no_check_is_empty(small_run: Path) -> None:
     found = verify(small_run)
     assert found.passed, [str(failure) for failure in found.failures]
-    assert {check.name: check.checked for check in found.checks if not check.checked} == {"complete": 0}, "unfinished"
+    empty = {check.name for check in found.checks if not check.checked}
+    assert empty == {"complete", "metered_exchange"}, "the run is unfinished, and its tie readings are on sheets"
+    assert found.check("sheets").checked
     assert found.check("optimum").worst < 1e-6
     assert found.check("bills").worst == 0
     assert found.check("optimum").checked == 3
