@@ -114,6 +114,11 @@ def with_feeder(record, change):
     return replace(record, regions=regions, outcomes={interval: record.outcomes[interval]})
 
 
+def with_far_voltage(feeder, units):
+    """Move the voltage of the bus `far`. The site of its load comes after it."""
+    return replace(feeder, real_pu=(*feeder.real_pu[:3], feeder.real_pu[3] + units, *feeder.real_pu[4:]))
+
+
 def with_row(feeder, **changes):
     return replace(feeder, rows=(replace(feeder.rows[0], **changes),))
 
@@ -124,7 +129,7 @@ def test_the_verification_finds_false_voltages_and_rows(run):
     assert not failed(with_feeder(record, lambda one: one))
     for change in (
         None,
-        lambda one: replace(one, real_pu=(*one.real_pu[:3], one.real_pu[3] - 2**32)),
+        lambda one: with_far_voltage(one, -(2**32)),
         lambda one: with_row(one, limit_w=one.rows[0].limit_w + 200),
         lambda one: with_row(one, slopes=(0, one.rows[0].slopes[1] * 9 // 10, *one.rows[0].slopes[2:])),
         lambda one: with_row(one, shadow_price=-one.rows[0].shadow_price),
@@ -137,7 +142,7 @@ def test_a_validator_signs_other_voltages_only_if_they_pass_too(run):
     record = read_run(run)
 
     def moved(units):
-        changed = with_feeder(record, lambda one: replace(one, real_pu=(*one.real_pu[:3], one.real_pu[3] + units)))
+        changed = with_feeder(record, lambda one: with_far_voltage(one, units))
         return changed, next(iter(changed.regions[1].schedules.values())).schedule.encode()
 
     assert [is_same(Step.SCHEDULE, moved(0)[1], moved(units)[1]) for units in (4, 5)] == [True, False]
