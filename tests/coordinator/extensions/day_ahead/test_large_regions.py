@@ -19,6 +19,7 @@ from coordinator.ledger.formats.block import Block, encode_payload
 from coordinator.ledger.formats.sizes import LARGE, MIB
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.view import Records
+from coordinator.node.network import day_ahead_calls
 from coordinator.node.network.day_ahead_calls import DayAheadRefused
 from coordinator.node.setup import interval_genesis
 from coordinator.node.transactions.mempool import Mempool
@@ -114,6 +115,7 @@ def test_a_case_beyond_a_limit_gets_no_nodes(name, limit, reason, monkeypatch, t
 )
 def test_a_plan_beyond_a_limit_ends_the_run_before_its_first_interval(limit, reason, monkeypatch, tmp_path):
     monkeypatch.setattr(day_ahead, "LARGE", limit)
+    monkeypatch.setattr(day_ahead_calls, "LARGE", limit)
     with pytest.raises(DayAheadRefused, match=reason):
         run(scenario_file(tmp_path, organizations=["alpha"]), tmp_path / "run", in_process=True)
     assert "interval_opened" not in RunFolder(tmp_path / "run").events.read_text()
