@@ -8,8 +8,9 @@ share the whole grid, so they state the injections at all their buses.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 
@@ -27,12 +28,15 @@ from coordinator.scheduling.turn.reading import Checks, MessageError, blaming
 from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
 from topology.dc import PowerTransferFactors
+from topology.grid import TERMINAL
 from topology.kron import KronReduction
 from topology.terminals import link_terminals
 
 _INJECTION_TOLERANCE_W = 2000
 """The parts of regions in the shared rows rest on rounded factors."""
 _ANGLE_TOLERANCE = 1 << (ANGLE_BITS - 30)
+_WeightedLines = Sequence[tuple[ActiveFlowgate, float]]
+_AtOwners = Callable[[Mapping[str, int], _WeightedLines], Mapping[str, float]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +51,7 @@ class _Injections(Record):
 
 @dataclass(frozen=True, slots=True)
 class _Borders(Record):
-    """The angles, the flows on tie-lines and the worth of each interval. All regions know their names."""
+    """The angles, the flows on tie-lines, the worth and the room of each interval. All regions know their names."""
 
     MAGIC = b"borders"
     values: tuple[tuple[Int128, ...], ...]
@@ -75,7 +79,7 @@ def with_borders(
 
 
 def _values(border: Border) -> tuple[int, ...]:
-    return tuple(value for _, value in (*border.angles, *border.tie_flows_w, *border.worth))
+    return tuple(value for _, value in (*border.angles, *border.tie_flows_w, *border.worth, *border.room))
 
 
 def _with_values(border: Border, values: Sequence[int]) -> Border:
@@ -85,13 +89,14 @@ def _with_values(border: Border, values: Sequence[int]) -> Border:
         angles=tuple((bus, next(rest)) for bus, _ in border.angles),
         tie_flows_w=tuple((tie, next(rest)) for tie, _ in border.tie_flows_w),
         worth=tuple((region, next(rest)) for region, _ in border.worth),
+        room=tuple((region, next(rest)) for region, _ in border.room),
     )
 
 
 def _is_close(stated: Sequence[int], own: Border, cleared: Cleared) -> bool:
     """Return whether the values differ from the region's own only as much as two machines may."""
     tolerances = [_ANGLE_TOLERANCE] * len(own.angles) + [TOLERANCE_W] * len(own.tie_flows_w)
-    tolerances += [TOLERANCE_W * (1 + sum(map(abs, cleared.row_prices)))] * len(own.worth)
+    tolerances += [TOLERANCE_W * (1 + sum(map(abs, cleared.row_prices)))] * (len(own.worth) + len(own.room))
     if len(stated) != len(tolerances):
         return False
     return all(abs(value - due) <= most for value, due, most in zip(stated, _values(own), tolerances, strict=True))
@@ -168,24 +173,26 @@ def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_
                 _check_shares(region, parts, known.latest[number])
             shares[number] += parts
     borders = []
-    for number in range(len(terms.intervals)):
+    for number, parts in enumerate(shares):
+        own_w = {region: own[number] for region, own in stated.items()}
         if known.latest[number].grid.joined:
-            borders.append(
-                _joined_border(terms, number, known, {region: own[number] for region, own in stated.items()})
-            )
-            continue
-        interval = _Interval(terms, number, known)
-        injections_w = {region: interval.at_boundary(region, own[number]) for region, own in stated.items()}
-        for region in () if are_own else terms.regions:
-            interval.check(region, injections_w[region])
-        borders.append(interval.border(np.sum([*injections_w.values()], axis=0)))
-    with_room = (_with_room(border, terms, number, known) for number, border in enumerate(borders))
-    return tuple(replace(border, shares=parts) for border, parts in zip(with_room, shares, strict=True))
+            border = _joined_border(terms, number, known, own_w)
+        else:
+            interval = _Interval(terms, number, known)
+            injections_w = {region: interval.at_boundary(region, at_own_w) for region, at_own_w in own_w.items()}
+            for region in () if are_own else terms.regions:
+                interval.check(region, injections_w[region])
+            border = interval.border(np.sum([*injections_w.values()], axis=0))
+            border = _with_room(border, terms, number, known, partial(interval.at_owners_w, injections_w))
+        borders.append(replace(border, shares=parts))
+    return tuple(borders)
 
 
-def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> Border:
-    """Add the transfers for room. Each region pays a responder's region for its own part in that responder's rows.
+def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid, at_owners_w: _AtOwners) -> Border:
+    """Add the transfers for room. The owners of what fails pay a responder's region for the power that it picks up.
 
+    For a unit, that is its region's part in the responder's row. But all regions can have a part in the flow on a line,
+    depending on the reference bus. So `at_owners_w` moves these parts to the line's owners, as in real time.
     Links are in no part. So the region of a failing link also pays for what the parts leave of a limit that binds.
     All demand shares the cost of the room for a feeder's loss, so that needs no transfer.
     """
@@ -201,23 +208,28 @@ def _with_room(border: Border, terms: Terms, number: int, known: KnownGrid) -> B
         return "" if gate.owner == TIE else rehearsed.public.interconnection.region_names[gate.owner]
 
     received = Counter[str]()
+    rests_on_flows = False
     for terminal, row in terms.room_rows(number):
-        if network.rows[row].is_feeder_room:
-            continue
         price = cleared.row_prices[row]
-        gates = known.gates_of(number, network.rows[row].name)
-        lines = {gate.branch: region_of(gate) for gate, weight in gates if weight}
+        if network.rows[row].is_feeder_room or not price:
+            continue
+        gates = [(gate, weight) for gate, weight in known.gates_of(number, network.rows[row].name) if weight]
+        lines = {gate.branch: region_of(gate) for gate, _ in gates}
         responding = lines.pop(terminal, "")
         parts_w = {region: part[number].row_w[row] for region, part in zip(terms.regions, terms.parts, strict=True)}
-        failing_links = [region for line, region in lines.items() if line in link_ends and region in parts_w]
-        if responding not in parts_w or (failing_links and not price):
+        if responding not in parts_w:
             continue
-        if failing_links:
+        if failing_links := [region for line, region in lines.items() if line in link_ends and region in parts_w]:
             parts_w[failing_links[0]] += max(0, network.rows[row].max_w - sum(parts_w.values()))
+        if any(line not in link_ends and not line.endswith(TERMINAL) for line in lines):
+            rests_on_flows = True
+            owned_w = at_owners_w(parts_w, gates)
+            parts_w = {region: round(owned_w[region]) for region in parts_w}
         for region, part_w in parts_w.items():
             received[region] += price * part_w
             received[responding] -= price * part_w
-    room = tuple((region, received[region]) for region in terms.regions if received[region])
+    # Two machines may round a flow differently. They must still list the same regions.
+    room = tuple((region, received[region]) for region in terms.regions if received[region] or rests_on_flows)
     return replace(border, room=room)
 
 
@@ -268,6 +280,25 @@ class _Interval:
         row_w = self._parts[region].row_w
         if any(abs(row_w[row] - power_w) > _INJECTION_TOLERANCE_W for row, power_w in due_w.items()):
             raise MessageError(region, "its injections at the boundary do not fit its positions")
+
+    def at_owners_w(
+        self, injections_w: Mapping[str, FloatArray], parts_w: Mapping[str, int], lines: _WeightedLines
+    ) -> dict[str, float]:
+        """Return the regions' parts in a row, after each has given its flows on these lines to their owners."""
+        shared = self._shared
+        names = shared.region_names
+        owned_w = defaultdict[str, float](float, parts_w)
+        for gate, weight in lines:
+            owners = [gate.owner] * 2
+            if gate.owner == TIE:
+                owners = shared.boundary_region[[shared.tie_from[gate.line], shared.tie_to[gate.line]]].tolist()
+            for region, boundary_w in injections_w.items():
+                shift_w = gate.base_fine / (1 << FINE_BITS) if region == names[0] else 0
+                part_w = weight * (float(gate.row @ boundary_w) + shift_w)
+                owned_w[region] -= part_w
+                for owner in owners:
+                    owned_w[names[owner]] += part_w / 2
+        return owned_w
 
     def _ties(self, angle: Sequence[int], flows_w: Sequence[int]) -> Iterator[Crossing]:
         shared = self._shared
@@ -345,12 +376,22 @@ def _joined_border(terms: Terms, number: int, known: KnownGrid, injections_w: Ma
     parts = {region: part[number] for region, part in zip(terms.regions, terms.parts, strict=True)}
     links = dict(_links(joined.links, parts, cleared))
     worth = worth_of_flows([*ties.values(), *links.values()])
-    return Border(
+    border = Border(
         tuple((network.bus_ids[bus], angle[bus]) for bus in joined.border),
         tuple((name, tie.flow_w) for name, tie in ties.items()),
         tuple((name, link.flow_w) for name, link in links.items() if link.flow_w),
         tuple((region, worth[region]) for region in terms.regions),
     )
+
+    def at_owners_w(_: Mapping[str, int], lines: _WeightedLines) -> dict[str, float]:
+        owned_w = defaultdict[str, float](float)
+        for gate, weight in lines:
+            line = network.branch_ids.index(gate.branch)
+            for ends in (network.from_bus, network.to_bus):
+                owned_w[region_at[ends.item(line)]] += weight * flow_w.item(line) / 2
+        return owned_w
+
+    return _with_room(border, terms, number, known, at_owners_w)
 
 
 def _line_prices(terms: Terms, number: int, known: KnownGrid) -> tuple[FloatArray, list[tuple[str, FloatArray]]]:

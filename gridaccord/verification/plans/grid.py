@@ -279,6 +279,7 @@ class _TrueGrid:
         line_w = self._line_w(bus_w)
         if terms.borders:
             yield from self._rents(results, number, price, line_w, allowed_w)
+            yield from self._room(results, number, line_w, allowed_w)
         is_over = (np.maximum(line_w - network.flow_max_w, network.flow_min_w - line_w) > 4 * allowed_w).any()
         if is_over or (network.security is not None and self._outages.overloaded(line_w, 4 * allowed_w)[0].size):
             yield "whether day-ahead positions had to overload a line; the market knows only the rehearsed limits"
@@ -318,6 +319,29 @@ class _TrueGrid:
             if not abs(worth - due) <= allowed:
                 amounts = f"{worth / MICRO**2:.2f} per hour, but its positions and its rent are {due / MICRO**2:.2f}"
                 yield priced.book.region, "rent", f"the day-ahead result gives it {amounts}"
+
+    def _room(self, results: Sequence[Priced], number: int, line_w: FloatArray, allowed_w: float) -> _Found:
+        """Check that the owners of what fails pay the responders' regions for room. Each end owns half of a line."""
+        network = self._network
+        terms = results[0].terms
+        cleared = terms.intervals[number]
+        rows = terms.networks[cleared.network].rows
+        received = np.zeros(len(self._site))
+        allowed = 0.0
+        for terminal, place in terms.room_rows(number):
+            price = -cleared.row_prices[place]
+            if price and not rows[place].is_feeder_room and (row := self._row(rows[place].name)):
+                rents = price * line_w * [row.weights.get(line, 0.0) for line in network.branch_ids]
+                for ends in (network.from_bus, network.to_bus):
+                    np.subtract.at(received, ends, rents / 2)
+                received[network.from_bus[self._line[terminal]]] += rents.sum()
+                allowed += 4 * allowed_w * abs(price)
+        for priced in results if allowed else ():
+            due = float(sum(received[self._site[site]] for site, _ in priced.prices))
+            stated = dict(terms.borders[number].room).get(priced.book.region, 0)
+            if not abs(stated - due) <= allowed:
+                amounts = f"{stated / MICRO**2:.2f} per hour for room, but {due / MICRO**2:.2f} are due"
+                yield priced.book.region, "room", f"the day-ahead result gives it {amounts}"
 
 
 def _stated_shares(terms: Terms, number: int, responders: Sequence[Responder], rules: MarketRules) -> Shares:

@@ -18,7 +18,8 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.scheduling.pricing.result import FeederSale, Priced, Product, Terms
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.bill_rules import PRICES_PER_MICRO
-from topology.grid import ELECTRICITY
+from topology.grid import AFTER_OUTAGE, ELECTRICITY, TERMINAL
+from topology.terminals import link_terminals
 
 AWARD_ROUNDING_W = 200
 
@@ -212,16 +213,23 @@ def _room_rows(priced: Priced, number: int) -> Iterator[tuple[str, int, int, int
 def is_room_transfer_due(priced: Priced, number: int) -> bool:
     """Return whether a region gets the other regions' parts in its own rows for room, and pays for its part in theirs.
 
-    The rest of a limit belongs to a link, whose region the result does not name.
+    The rest of a limit belongs to a link, whose region the result does not name. The owners of a failing line pay for
+    its flow, which only the whole grid shows. So `grid.py` checks the amounts of such an interval.
     """
     terms = priced.terms
     own = terms.parts[terms.regions.index(priced.book.region)][number]
     room = dict(terms.borders[number].room)
+    network = terms.networks[terms.intervals[number].network]
+    rows = network.rows
+    link_ends = {end for link in network.links for end in link_terminals(link.name)}
     due = 0
     of_links = 0
     for terminal, place, price, limit_w in _room_rows(priced, number):
-        if terms.networks[terms.intervals[number].network].rows[place].is_feeder_room:
+        if rows[place].is_feeder_room:
             continue  # All demand shares its cost.
+        failing = rows[place].name.partition(AFTER_OUTAGE)[2].split("+")
+        if any(not one.endswith(TERMINAL) and one not in link_ends for one in failing):
+            return not sum(room.values())
         total_w = sum(part[number].row_w[place] for part in terms.parts)
         due += price * (total_w * (terminal in priced.book.sites) - own.row_w[place])
         of_links += price * max(0, limit_w - total_w)

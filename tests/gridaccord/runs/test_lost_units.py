@@ -87,7 +87,7 @@ EXPORT = {
 EXPORT_MW = {"hydro": 420, "oil": 100, "gas": 0}
 
 
-@pytest.mark.heavy(keep=["tie-{}", "cable-{}"])
+@pytest.mark.heavy(keep=["tie-{}", "cable-{}", "tie-{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
 def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace(tmp_path, line, stages):
@@ -96,6 +96,22 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert result.prices.iloc[0][["dam", "south"]].tolist() == pytest.approx([10, 80], abs=1e-3)
     assert not result.security.violations.secured.any()
     assert not result.warnings
+
+
+@pytest.mark.heavy(keep=["tie-a-b-c"])
+@pytest.mark.parametrize("areas", ["a-b-c", "c-a-b", "c-b-a"])
+@pytest.mark.parametrize("line", ["tie", "valley", "cable"])
+def test_the_owners_of_a_failing_line_pay_for_the_sold_room_wherever_the_reference_bus_is(tmp_path, line, areas):
+    """The limit on room gives the failing line a rent of 70 * 400, and gas gets all of it. No operator keeps any."""
+    west, middle, east = areas.split("-")
+    case = EXPORT | {
+        "buses": f"id,area,demand_mw\ndam,{west},20\nnorth,{middle},0\nport,{middle},0\nsouth,{east},500",
+    }
+    keys = {"security": [line], "day_ahead": True}
+    result = run(tmp_path, case, **keys)
+    assert not result.warnings
+    studied = ga.Study(tmp_path / "case", **SMALL, **keys).simulate()
+    assert studied.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.01)
 
 
 @pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}", "tie-named-{'day_ahead': True}"])
