@@ -4,18 +4,18 @@ verdict              the results of checks
 audits               audits of all ledgers, in several processes
 ledgers              are the ledgers valid, and do the copies agree?
 completeness         do the ledgers hold every interval, offer and bill of the run?
+meter_rules          recomputes a meter's energy from its readings and its log, by the documented rules
+bill_rules           recomputes a resource's metered energy and bill, by the documented rules
+transfer_rules       recomputes the payments between regions, by the documented rules
 room                 do responders get the rent of the room that they have not sold a day ahead?
 lines                does the dispatch survive outages, produce its losses, and keep its voltages?
 slope_rounding       how far the marginal losses in schedules can miss the prices
 market               are the outcomes feasible, optimal and priced correctly?
 market_days          runs these checks day by day, so that the days can be tasks
 feeders              do bidding feeders divide their instructions feasibly, and within their gaps?
-meter_rules          recomputes a meter's energy from its readings and its log, by the documented rules
-bill_rules           recomputes a resource's metered energy and bill, by the documented rules
 stuck_rules          recomputes the energy of stuck registers, by the documented rules
 contract_rules       recomputes the payments of contracts, by the documented rules
 grant_rules          divides the energy of meters among contracts again
-transfer_rules       recomputes the payments between regions, by the documented rules
 sheet_rules          settles a hub's sheet again, by the documented rules
 declaration_rules    computes a region's line on a sheet from its bills, by the documented rules
 registers            meter readings, as they were known at any block

@@ -44,6 +44,7 @@ from gridaccord.verification.transfer_rules import (
     borders,
     room_transfers_micro,
     rounding_micro,
+    sold_tie_flows_w,
     transfers_micro,
     worth_in_real_time,
 )
@@ -151,7 +152,7 @@ class MoneyChecks(RegionMoneyChecks):
                     bought_back = worth_in_real_time(public, agreement.outcome, ended.ties_out, sold[number])
                     gates = agreement.outcome.flowgates
                     sold_w = {gates[gate].branch: flow_w for gate, flow_w in agreement.outcome.sold_flow_w}
-                    sold_w |= dict.fromkeys(public.interconnection.tie_ids, 0) | dict(sold[number].tie_flows_w)
+                    sold_w |= sold_tie_flows_w(public, agreement.outcome, ended.ties_out, sold[number])
                     as_sold = agreement.outcome.at_sold_shares
                     room = room_transfers_micro(public, as_sold, ended.ties_out, interval.duration_s, sold_w)
                     more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back, room)

@@ -21,6 +21,7 @@ from coordinator.scheduling.pricing.sold_power import SoldPower
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory
+from gridaccord.verification.transfer_rules import sold_tie_flows_w
 from topology.dc import DcNetwork
 from topology.grid import TERMINAL, is_stated_loss, terminal_site
 from topology.lost_infeed import with_splits
@@ -54,7 +55,7 @@ def wrong_payments(record: RunRecord, ended: EndedInterval) -> Iterator[tuple[st
         schedule = region.schedules[interval].schedule
         for_feeders_micro = _sold_feeder_room_micro(region, interval)
         if outcome is not None and outcome.outages.is_priced_room.any():
-            sold, flow_w = _as_sold(region, interval, outcome)
+            sold, flow_w = _as_sold(record, region, ended, outcome)
             limits = [*_priced_room(outcome.at_sold_shares, number, flow_w)]
             due_micro = {terminal: rent * mwh_per_w for terminal, rent in _rents(limits, highest_w, sold).items()}
             if sold is not None:
@@ -136,16 +137,21 @@ def _sold_feeder_room_micro(region: RegionHistory, interval: Interval) -> float:
     return cost * interval.duration_s / SECONDS_PER_HOUR / W_PER_MW
 
 
-def _as_sold(region: RegionHistory, interval: Interval, outcome: PublicOutcome) -> tuple[SoldPower | None, list[int]]:
+def _as_sold(
+    record: RunRecord, region: RegionHistory, ended: EndedInterval, outcome: PublicOutcome
+) -> tuple[SoldPower | None, list[int]]:
     """Return the region's positions unless they have lapsed, and the day-ahead flow on each failing flowgate."""
+    interval = ended.interval
     stated_w = dict(outcome.sold_flow_w)
     flow_w = [stated_w.get(gate, real_w) for gate, real_w in enumerate(outcome.gate_flow_w.tolist())]
     if (planned := _settled_plan(region, interval)) is None or (priced := planned.priced) is None:
         return None, flow_w
     number = (interval.start_s - planned.day.start_s) // priced.duration_s
-    for place, gate in enumerate(outcome.flowgates if priced.terms.borders else ()):
-        if gate.owner == TIE:
-            flow_w[place] = dict(priced.terms.borders[number].tie_flows_w).get(gate.branch, 0)
+    if borders := priced.terms.borders:
+        tie_w = sold_tie_flows_w(ended.public(record.folder.public), outcome, ended.ties_out, borders[number])
+        for place, gate in enumerate(outcome.flowgates):
+            if gate.owner == TIE:
+                flow_w[place] = tie_w[gate.branch]
     return _sold_power(planned, interval), flow_w
 
 

@@ -26,6 +26,7 @@ from topology.regions import link_name, tie_name
 
 _ANGLES_PER_RAD = _FACTORS_PER_ONE = 2**40
 _LAPLACIANS_PER_W = 2**10
+_DETOURS_PER_ONE = 2**16
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,22 @@ def transfers_micro(
         owners[grid.link_owners[end.link] or f"link {grid.link_ids[end.link]}"] += amount
     regions.update(room_transfers_micro(public, outcome, ties_out, duration_s, {}))
     return regions, owners
+
+
+def sold_tie_flows_w(
+    public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], sold: Border
+) -> dict[str, int]:
+    """Return the day-ahead flow on each tie-line with a flowgate, plus the detours of the flows on the `ties_out`."""
+    grid = public.interconnection
+    sold_w = dict(sold.tie_flows_w)
+    flows_w = {}
+    for gate in (gate for gate in outcome.flowgates if gate.owner == TIE):
+        detours = 0
+        for tie, near, far in zip(grid.tie_ids, grid.tie_from, grid.tie_to, strict=True):
+            if tie_name(tie) in ties_out:
+                detours += sold_w.get(tie, 0) * round(float(gate.row[near] - gate.row[far]) * _DETOURS_PER_ONE)
+        flows_w[gate.branch] = sold_w.get(gate.branch, 0) + detours // _DETOURS_PER_ONE
+    return flows_w
 
 
 def room_transfers_micro(

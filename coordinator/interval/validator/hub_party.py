@@ -371,13 +371,15 @@ class HubParty:
         """Return the transfers with the money of day-ahead sales, unless these lapse."""
         more = {}
         sales = self._sales
-        as_sold = at_sold_flows(outcome, sales.flows if sales else None)
+        whole = self._known.public.interconnection
+        ties_out = {*whole.tie_ids} - {*self._public.interconnection.tie_ids}
+        as_sold = at_sold_flows(outcome, sales.flows if sales else None, whole, ties_out)
         if sales and are_delivered(sales, self._public, self._excluded_numbers, self._keeping_plans):
             if sales.flows is None:
                 pairs = zip(real_time, _exports_and_prices(self._public, outcome), strict=True)
                 more = for_positions(sales, {one.region: Border(*own, one.total) for one, own in pairs}, duration_s)
-            elif fits_grid(sales.flows, self._known.public.interconnection, self._public.interconnection):
-                crossings = at_real_time_prices(sales.flows, self._known.public.interconnection, self._public, outcome)
+            elif fits_grid(sales.flows, whole, self._public.interconnection):
+                crossings = at_real_time_prices(sales.flows, whole, self._public, outcome)
                 room_micro = {one.region: one.room for one in settle(self._public, as_sold, duration_s).transfers}
                 more = with_refunds(for_flows(sales, crossings, duration_s, room_micro), sales, self._refunds_micro)
         return tuple(

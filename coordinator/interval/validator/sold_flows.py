@@ -22,6 +22,9 @@ from coordinator.scheduling.pricing.sold_power import SoldPower
 from topology.grid import is_stated_loss
 from topology.regions import Interconnection, RegionGrid
 
+_DETOUR_BITS = 16
+"""A factor with so few bits is the same on every machine. That of a radial line is exact."""
+
 
 def are_delivered(
     sales: Sales, public: PublicNetwork, excluded: Collection[int], keeping_plans: Collection[int]
@@ -76,15 +79,26 @@ def joint_sale(sales: Sales | None, ties: Interconnection) -> JointSale:
     )
 
 
-def at_sold_flows(outcome: PublicOutcome, sold: Border | None) -> PublicOutcome:
-    """Return the outcome with the day-ahead shares, and flows on failing lines. What nobody has stated is unchanged."""
+def at_sold_flows(
+    outcome: PublicOutcome, sold: Border | None, whole: Interconnection, ties_out: Collection[str]
+) -> PublicOutcome:
+    """Return the outcome with the day-ahead shares, and flows on failing lines. What nobody has stated is unchanged.
+
+    As on any other line, the sold flow on a tie-line includes its part of what was sold on the `ties_out`.
+    """
     flow_w = outcome.gate_flow_w.copy()
     for gate, sold_w in outcome.sold_flow_w:
         flow_w[gate] = sold_w
     tie_flow_w = dict(sold.tie_flows_w) if sold else {}
-    for gate in outcome.outages.failing_for_room if sold else ():
-        if outcome.flowgates[gate].owner == TIE:
-            flow_w[gate] = tie_flow_w.get(outcome.flowgates[gate].branch, 0)
+    ends = zip(whole.tie_ids, whole.tie_from.tolist(), whole.tie_to.tolist(), strict=True)
+    displaced = [(tie_flow_w.get(tie, 0), near, far) for tie, near, far in ends if tie in ties_out]
+    for place in outcome.outages.failing_for_room if sold else ():
+        if (gate := outcome.flowgates[place]).owner == TIE:
+            moved = (
+                sold_w * round((gate.row.item(near) - gate.row.item(far)) * (1 << _DETOUR_BITS))
+                for sold_w, near, far in displaced
+            )
+            flow_w[place] = tie_flow_w.get(gate.branch, 0) + (sum(moved) >> _DETOUR_BITS)
     return replace(outcome.at_sold_shares, gate_flow_w=flow_w)
 
 

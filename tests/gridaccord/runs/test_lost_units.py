@@ -122,6 +122,7 @@ def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_pat
     """Each line has a twin. While one twin is switched off, the import is again at most the 400 MW of gas.
 
     Hydro consists of six blocks without a share, so their own outages need less room than that.
+    A day ahead, 500 MW were sold, so the operator buys 100 MW back. Gas has sold all its room for that flow.
     """
     twins = "".join(f"\nsecond-{row}" for row in EXPORT["branches"].splitlines()[1:])
     blocks = [f"hydro{number}" for number in range(6)]
@@ -142,6 +143,7 @@ def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_pat
     assert result.dispatch["oil"].tolist() == pytest.approx([0, 100, 0], abs=1e-3)
     assert result.prices["south"].tolist() == pytest.approx([10, 80, 10], abs=1e-3)
     assert not result.security.violations.secured.any()
+    assert result.totals.get("operator_deficit_eur", 0) == pytest.approx(100 * (80 - 10) if stages else 0, abs=0.01)
 
 
 def test_units_in_two_regions_fail_together(tmp_path):
