@@ -115,10 +115,13 @@ def on_chains(market, folder):
     return ways.run(market.with_keys(strategies=entries), folder)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["day_ahead"])
 @pytest.mark.parametrize("mode", MODES)
 def test_both_laws_hold_on_chains(mode, tmp_path):
-    """Three units have mark-ups, and all else has an empty strategy."""
+    """Three units have mark-ups, and all else has an empty strategy.
+
+    With `day_ahead`, a line counts as full in the third hour, but has 52 kW left. Only the boiler can use them.
+    """
     market = drawn_market(0, mode)
     marked_up = with_strategies(market, dict.fromkeys(with_empty_strategies(market).strategies, 0) | MARK_UPS)
     reported = on_chains(marked_up, tmp_path)

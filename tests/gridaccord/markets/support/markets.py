@@ -28,7 +28,7 @@ class Market:
         """Return a verified run. Its amounts need neither several validators nor many meters."""
         study = self.with_keys(organizations=1, devices={**self.keys.get("devices", {}), "meters": 20}).study()
         result = study.run(output=folder / "run", in_process=True)
-        assert result.verified, result.verification.failures
+        assert result.verified, [*map(str, result.verification.failures)]
         return result
 
     def with_tables(self, **tables):
