@@ -104,15 +104,22 @@ def test_a_feeder_adds_its_own_surplus_of_losses_to_its_share_of_the_upper_one()
 
 
 @pytest.mark.slow
-@pytest.mark.sample(1)
+@pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(8))
 def test_the_money_of_two_stages_with_stores_and_errors_adds_up(seed):
     market = bidding(feeder_day(seed, day_ahead=True, intervals=6, forecast_errors={"demand": 0.05}))
     result = market.study().simulate()
     rent = result.regions["congestion_rent"]
     assert rent.sum(axis=1).tolist() == pytest.approx((-result.payments.sum(axis=1)).tolist(), abs=0.01)
-    # A feeder passes everything on, so it keeps just the rent of its own lines.
+    # A feeder keeps just the rent of its own lines. Only their deviations from the sale have the prices of real time.
+    sold_mw = {"e1-e2": -result.positions[["sun", "load-e2", "storage-at-e2"]].sum(axis=1)}
+    sold_mw["b-e1"] = sold_mw["e1-e2"] - result.positions[["load-e1", "vehicle-vans"]].sum(axis=1)
+    sold_mw["w1-s1"] = -result.positions.filter(regex="s1|elm").sum(axis=1)
+    sold_mw["w1-c"] = result.positions.filter(regex="w1|engine|school").sum(axis=1) - sold_mw["w1-s1"]
     for region, lines in {"east": ["b-e1", "e1-e2"], "west": ["w1-c"], "street": ["w1-s1"]}.items():
-        ends = {line: line.split("-") for line in lines}
-        own = sum(result.flows[line] * (result.lmp[end] - result.lmp[start]) for line, (start, end) in ends.items())
+        own = 0
+        for line in lines:
+            start, end = line.split("-")
+            own += sold_mw[line] * (result.day_ahead_prices[end] - result.day_ahead_prices[start])
+            own += (result.flows[line] - sold_mw[line]) * (result.lmp[end] - result.lmp[start])
         assert rent[region].tolist() == pytest.approx(own.tolist(), abs=0.01)
