@@ -179,14 +179,33 @@ def test_the_importer_pays_for_the_plan_of_a_region_without_consumers():
     assert result.side_payments.sum()[["it", "load-south"]].tolist() == pytest.approx([4000, -4000])
 
 
-@pytest.mark.heavy
-@pytest.mark.filterwarnings("ignore")
-def test_a_start_outside_the_plan_stays_with_its_region_even_without_consumers(tmp_path):
+def turbine_without_consumers(lines):
     units = {"coal": ("s", "coal", 0, 100, 0, 20), "turbine": ("n", "gas", 10, 100, 0, 60)}
-    market = market_of({"n": "N", "s": "S"}, units, {"demand:s": [80]}, {"ns": ("n", "s", 0.1, 500)}, {"turbine": 300})
-    market = market.with_tables(actual=hourly({"demand:s": [150]})).with_keys(day_ahead=True)
+    market = market_of({"n": "N", "s": "S"}, units, {"demand:s": [80]}, lines, {"turbine": 300})
+    return market.with_keys(day_ahead=True)
+
+
+@pytest.mark.heavy
+def test_the_importer_pays_for_a_start_of_real_time_in_a_region_without_consumers(tmp_path):
+    market = turbine_without_consumers({"ns": ("n", "s", 0.1, 500)}).with_tables(actual=hourly({"demand:s": [150]}))
     result = market.study().simulate()
-    assert result.side_payments.sum().to_dict() == pytest.approx({"coal": 0, "turbine": 300, "load-s": 0}, abs=0.1)
+    assert result.side_payments.sum().to_dict() == pytest.approx({"coal": 0, "turbine": 300, "load-s": -300}, abs=0.1)
+    run = market.run(tmp_path)
+    by_region = run.tables["side_payments"].to_pandas().groupby("region", observed=True).amount_eur.sum()
+    assert by_region.to_dict() == pytest.approx({"N": 300, "S": -300}, abs=0.1)
+    assert not result.warnings
+    assert not run.warnings
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")
+def test_the_operator_of_an_island_without_consumers_pays_its_uplift(tmp_path):
+    """The turbine starts to charge a battery, which is no consumer."""
+    battery = {"name": "isle", "bus": "n", "power_mw": 50, "energy_mwh": 50, "initial": 0, "min_final": 0.4}
+    market = turbine_without_consumers(None).with_keys(batteries=[battery])
+    result = market.study().simulate()
+    amounts = {"coal": 0, "turbine": 300, "load-s": 0, "battery-isle": 0}
+    assert result.side_payments.sum().to_dict() == pytest.approx(amounts, abs=0.1)
     for way in (result, market.run(tmp_path)):
         assert raised("operator-pays-uplift", way.diagnostics).subjects == ("N",)
 
