@@ -61,8 +61,8 @@ def test_a_strong_battery_spreads_its_trade_over_more_hours_than_there_are_rehea
     battery = {"name": "far", "bus": "far", "power_mw": 0.5, "energy_mwh": 0.5, "initial": 0}
     result = ga.Study(case, voltage=True, day_ahead=True, batteries=[battery]).simulate()
     sold_pu = far_pu(result.positions)
-    assert sold_pu[:10] + sold_pu[-5:] == pytest.approx([0.95] * 10 + [1.05] * 5, abs=5e-4)
-    assert 0.95 <= min(sold_pu) < max(sold_pu) <= 1.05
+    assert sold_pu[:10] + sold_pu[14:] == pytest.approx([0.95] * 10 + [1.05] * 6, abs=5e-6), "to 4 W, without a margin"
+    assert 0.95 < min(sold_pu[10:14]) <= max(sold_pu[10:14]) < 1.05
     assert result.totals["shed_mwh"] == 0
 
 
