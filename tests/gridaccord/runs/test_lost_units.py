@@ -87,7 +87,7 @@ EXPORT = {
 EXPORT_MW = {"hydro": 420, "oil": 100, "gas": 0}
 
 
-@pytest.mark.heavy(keep=["tie-{}", "cable-{}"])
+@pytest.mark.heavy(keep=["tie-{}", "cable-{}", "tie-{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
 def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace(tmp_path, line, stages):
@@ -98,6 +98,22 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
+@pytest.mark.heavy(keep=["tie-a-b-c"])
+@pytest.mark.parametrize("areas", ["a-b-c", "c-a-b", "c-b-a"])
+@pytest.mark.parametrize("line", ["tie", "valley", "cable"])
+def test_the_owners_of_a_failing_line_pay_for_the_sold_room_wherever_the_reference_bus_is(tmp_path, line, areas):
+    """The limit on room gives the failing line a rent of 70 * 400, and gas gets all of it. No operator keeps any."""
+    west, middle, east = areas.split("-")
+    case = EXPORT | {
+        "buses": f"id,area,demand_mw\ndam,{west},20\nnorth,{middle},0\nport,{middle},0\nsouth,{east},500",
+    }
+    keys = {"security": [line], "day_ahead": True}
+    result = run(tmp_path, case, **keys)
+    assert not result.warnings
+    studied = ga.Study(tmp_path / "case", **SMALL, **keys).simulate()
+    assert studied.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.01)
+
+
 @pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}", "tie-named-{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", [{}, {"day_ahead": True}], ids=str)
 @pytest.mark.parametrize("how", ["named", "selected"])
@@ -106,6 +122,7 @@ def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_pat
     """Each line has a twin. While one twin is switched off, the import is again at most the 400 MW of gas.
 
     Hydro consists of six blocks without a share, so their own outages need less room than that.
+    A day ahead, 500 MW were sold, so the operator buys 100 MW back. Gas has sold all its room for that flow.
     """
     twins = "".join(f"\nsecond-{row}" for row in EXPORT["branches"].splitlines()[1:])
     blocks = [f"hydro{number}" for number in range(6)]
@@ -126,6 +143,7 @@ def test_a_line_that_becomes_radial_by_switching_is_secured_from_then_on(tmp_pat
     assert result.dispatch["oil"].tolist() == pytest.approx([0, 100, 0], abs=1e-3)
     assert result.prices["south"].tolist() == pytest.approx([10, 80, 10], abs=1e-3)
     assert not result.security.violations.secured.any()
+    assert result.totals.get("operator_deficit_eur", 0) == pytest.approx(100 * (80 - 10) if stages else 0, abs=0.01)
 
 
 def test_units_in_two_regions_fail_together(tmp_path):
