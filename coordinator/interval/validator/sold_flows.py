@@ -87,8 +87,8 @@ def at_sold_flows(
     As on any other line, the sold flow on a tie-line includes its part of what was sold on the `ties_out`.
     """
     flow_w = outcome.gate_flow_w.copy()
-    for gate, sold_w in outcome.sold_flow_w:
-        flow_w[gate] = sold_w
+    for place, sold_w in outcome.sold_flow_w:
+        flow_w[place] = sold_w
     tie_flow_w = dict(sold.tie_flows_w) if sold else {}
     ends = zip(whole.tie_ids, whole.tie_from.tolist(), whole.tie_to.tolist(), strict=True)
     displaced = [(tie_flow_w.get(tie, 0), near, far) for tie, near, far in ends if tie in ties_out]
