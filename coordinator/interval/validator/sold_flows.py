@@ -23,7 +23,7 @@ from topology.grid import is_stated_loss
 from topology.regions import Interconnection, RegionGrid
 
 _DETOUR_BITS = 16
-"""A factor with so few bits is the same on every machine. That of a radial line is exact."""
+"""A factor with so few bits is the same on every machine. A radial line's factor is exact."""
 
 
 def are_delivered(
@@ -82,7 +82,7 @@ def joint_sale(sales: Sales | None, ties: Interconnection) -> JointSale:
 def at_sold_flows(
     outcome: PublicOutcome, sold: Border | None, whole: Interconnection, ties_out: Collection[str]
 ) -> PublicOutcome:
-    """Return the outcome with the day-ahead shares, and flows on failing lines. What nobody has stated is unchanged.
+    """Return the outcome with the day-ahead shares, and flows on failing lines. Unstated flows stay as they are.
 
     As on any other line, the sold flow on a tie-line includes its part of what was sold on the `ties_out`.
     """

@@ -28,7 +28,7 @@ def entries(chain) -> Counter[bytes]:
 
 @pytest.mark.heavy
 def test_the_states_of_hub_and_regions_stop_growing(tmp_path, monkeypatch):
-    # No region declares here, so each sheet waits until its deadline. That is as short as the window.
+    # No region declares here, so each sheet waits until its deadline. The test shortens it to the window.
     monkeypatch.setattr(settling, "PATIENCE_S", WINDOW * 3600)
     write_grid(tmp_path)
     _, hours = small_hours(tmp_path, 1, PERIOD)
