@@ -33,8 +33,6 @@ PRICE_BEYOND_RANGE = (
 
 _LIMB_BITS = 40
 _LIMB_MASK = (1 << _LIMB_BITS) - 1
-_HALF_BITS = 20
-_HALF_MASK = (1 << _HALF_BITS) - 1
 _FACTOR_LIMIT = 1 << 61
 _SUM_LIMIT = 1 << 62
 _INT64_END = 1 << 63
@@ -114,13 +112,10 @@ def multiply(left: IntArray, right: IntArray) -> WideArray:
     if largest_left * largest_right < _INT64_END:
         product = left * right
         return WideArray(product >> _LIMB_BITS, product & _LIMB_MASK)
-    left_high, left_low = left >> _HALF_BITS, left & _HALF_MASK
-    right_high, right_low = right >> _HALF_BITS, right & _HALF_MASK
-    bottom = left_low * right_low
-    middle = left_high * right_low + left_low * right_high + (bottom >> _HALF_BITS)
-    high = left_high * right_high + (middle >> _HALF_BITS)
-    low = ((middle & _HALF_MASK) << _HALF_BITS) | (bottom & _HALF_MASK)
-    return WideArray(high, low)
+    # Floats miss a product by less than 2**51. So the rest fits 64 bits, and the products that wrap around give it
+    # exactly. The result does not depend on how a machine rounds.
+    near = (left * (right * 2.0**-_LIMB_BITS)).astype(np.int64)
+    return _normalized(near, left * right - (near << _LIMB_BITS))
 
 
 def scaled(values: IntArray, ratio: IntArray) -> IntArray:

@@ -24,7 +24,7 @@ produce them, the zone is dark, and returns to the DC model.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from math import isqrt
 from typing import Any, NamedTuple
@@ -69,6 +69,8 @@ MOST_TOLL_PER_PRICE = 64
 NOISE_PRICE = 100 << PRICE_BITS
 """A hundredth of a cent per MWh counts as no price."""
 _CACHED_OF_ROWS = ("zone_of_end", "slope", "end_weight_w", "_weight_w", "_zone_weight_w", "range_w", "withdrawal")
+TrueAndGross = tuple[IntArray, IntArray]
+"""The result of `Losses.true_and_gross_w`."""
 
 
 class LineEnds(NamedTuple):
@@ -161,9 +163,12 @@ class Losses(Limits):
         zones = self.are_unsettled(flow_w, rules) | (is_stale & is_priced)
         return self._refined(flow_w, zones, is_stale, moves_slopes=moves_slopes) if zones.any() else None
 
-    def are_unsettled(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
+    def are_unsettled(
+        self, flow_w: IntArray, rules: MarketRules, true_and_gross_w: TrueAndGross | None = None
+    ) -> BoolArray:
         """Return True for each zone that misses its losses, or still tries to buy those of its idle feeders."""
-        return self.missed(flow_w, rules) | (self._lacks_supply(flow_w) & ~self.is_dark(flow_w))
+        misses = self.missed(flow_w, rules, true_and_gross_w)
+        return misses if self.of_feeders is None else misses | (self._lacks_supply(flow_w) & ~self.is_dark(flow_w))
 
     def with_toll(self, toll: IntArray | None) -> Losses:
         """Return the same rows with other tolls."""
@@ -213,8 +218,9 @@ class Losses(Limits):
 
     def _with_same_rows(self, **changes: Any) -> Losses:
         """Return a copy with changes that leave the slopes and the weights as they are. It need not find them again."""
-        changed = replace(self, **changes)
-        vars(changed).update((name, vars(self)[name]) for name in _CACHED_OF_ROWS if name in vars(self))
+        own = vars(self)
+        changed = object.__new__(type(self))
+        vars(changed).update({name: own[name] for name in _KEPT_WITH_ROWS if name in own}, **changes)
         return changed
 
     def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
@@ -300,11 +306,11 @@ class Losses(Limits):
         """Return each zone's sum of resistance * flow**2, and what its feeders add."""
         return self.true_and_gross_w(flow_w)[0]
 
-    def true_and_gross_w(self, flow_w: IntArray) -> tuple[IntArray, IntArray]:
+    def true_and_gross_w(self, flow_w: IntArray) -> TrueAndGross:
         """Return `true_w` and `gross_w`, which share most of their work."""
         line_w = self._line_loss_w(flow_w[self.ends.line])
-        added_w = self._added_to_w(line_w) * ~self.is_dark(flow_w)
-        dc_w, gross_dc_w = (sums_by(self.zone_of_end, end_w, len(added_w)) // 2 for end_w in (line_w, np.abs(line_w)))
+        added_w = 0 if self.of_feeders is None else self._added_to_w(line_w) * ~self.is_dark(flow_w)
+        dc_w, gross_dc_w = (sums_by(self.zone_of_end, end_w, len(self)) // 2 for end_w in (line_w, np.abs(line_w)))
         return dc_w + added_w, np.abs(gross_dc_w + added_w)
 
     def true_at_buses_w(self, flow_w: IntArray) -> FloatArray:
@@ -356,9 +362,9 @@ class Losses(Limits):
         slope = scaled(self.ends.resistance, self.marginal_flow_w(flow_w))
         return self._marginal_w(slope, flow_w[self.ends.line]) - self.true_w(flow_w)
 
-    def missed(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
+    def missed(self, flow_w: IntArray, rules: MarketRules, true_and_gross_w: TrueAndGross | None = None) -> BoolArray:
         """Return True for each zone whose row asks for too much or too little, compared with its true losses."""
-        true_w, gross_w = self.true_and_gross_w(flow_w)
+        true_w, gross_w = true_and_gross_w or self.true_and_gross_w(flow_w)
         # Lines whose losses cancel still have marginal losses, so their zone needs a first row.
         true_w = np.where(self.passes > 0, true_w, gross_w)
         per_mille = TOLERANCE_PER_MILLE << np.clip(self.passes - _STRICT_PASSES, 0, 12)
@@ -428,8 +434,8 @@ class Losses(Limits):
         limit_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
         limit_w -= sums_by(self.zone_of_end, line_w, len(passes)) // 2
         has_row = zones[self.zone_of_end]
-        rows = replace(self, around_w=around_w * has_row, near_w=near_w * has_row, limit_w=limit_w * zones)
-        return replace(rows, passes=passes), end_w
+        around_w = around_w * has_row
+        return replace(self, around_w=around_w, near_w=near_w * has_row, limit_w=limit_w * zones, passes=passes), end_w
 
     def _rounded_ends(
         self, flow_w: IntArray, zones: BoolArray, is_lit: BoolArray, bits: int
@@ -483,6 +489,9 @@ class Losses(Limits):
 def can_state_tolls(shadow_price: IntArray, toll: IntArray) -> BoolArray:
     """Return True for each zone whose shadow price is large enough to state this toll as a slope."""
     return np.asarray(np.abs(shadow_price) > np.maximum(NOISE_PRICE, np.abs(toll) // MOST_TOLL_PER_PRICE))
+
+
+_KEPT_WITH_ROWS = (*(field.name for field in fields(Losses)), *_CACHED_OF_ROWS)
 
 
 def coarse(values: IntArray, is_counted: BoolArray, bits: int) -> IntArray:

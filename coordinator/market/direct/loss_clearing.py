@@ -195,24 +195,30 @@ class LossClearing(DirectClearing):
 
     def _response(self, movers: IntArray) -> FloatArray:
         """Return the flows that a watt adds at each of these sorted sites. Links and then zones count as sites."""
+        first_zone = len(self._network.site_ids) + len(self._network.link_ids)
+        # Only the shares of zones change from pass to pass, and most sites near their LMP stay near it.
+        fixed = movers[: np.searchsorted(movers, first_zone)]
+        if not np.array_equal(fixed, self._last_movers):
+            self._last_response = self._fixed_response(fixed)
+            self._last_movers = fixed
+        of_zones = self._transfer.flows(-self._loss_shares[:, movers[len(fixed) :] - first_zone])
+        return np.hstack([self._last_response, of_zones])
+
+    def _fixed_response(self, movers: IntArray) -> FloatArray:
+        """Return the `_response` of sites and links. Those of the last call need no power flow."""
         network = self._network
         first_link = len(network.site_ids)
-        first_zone = first_link + len(network.link_ids)
-        # Only the shares of zones change from pass to pass, and most sites near their LMP stay near it.
-        is_known = np.isin(movers, self._last_movers, kind="table") & (movers < first_zone)
+        is_known = np.isin(movers, self._last_movers, kind="table")
         response = np.empty((network.branch_count, len(movers)), order="F")
         response[:, is_known] = self._last_response[:, np.searchsorted(self._last_movers, movers[is_known])]
-        self._last_movers = movers
-        self._last_response = response
-        movers = movers[~is_known]
-        sites, links, zones = np.split(movers, np.searchsorted(movers, [first_link, first_zone]))
-        injection = np.zeros((network.bus_count, len(movers)))
+        new = movers[~is_known]
+        sites, links = np.split(new, [np.searchsorted(new, first_link)])
+        injection = np.zeros((network.bus_count, len(new)))
         bus, column, ratio = site_entries(network, sites)
         np.add.at(injection, (bus, column), ratio)
         column = len(sites) + np.arange(len(links))
         injection[network.link_to[links - first_link], column] += 1
         injection[network.link_from[links - first_link], column] -= 1
-        injection[:, len(sites) + len(links) :] = -self._loss_shares[:, zones - first_zone]
         response[:, ~is_known] = self._transfer.flows(injection)
         return response
 

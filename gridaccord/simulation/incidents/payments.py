@@ -57,6 +57,8 @@ def note_loss_error(monitor: Monitor, cleared: ClearedInterval, losses: Losses, 
     if error.misses_prices and (amount := error.payment_per_h * cleared.interval.hours) > _CENT:
         cause = "the market has ended before its losses converged, or its groups lack protocol version 10"
         monitor.log.add(Kind.LOSS_PRICE, cleared.interval, {bus_ids[error.bus]: amount}, {cause: []})
+    if not error.concavity:
+        return
     steps = Columns.of(cleared.offers, monitor.roster.rules)
     site = cleared.site[steps.owner[steps.width_w > 0]]
     margin = steps.price_per_mwh[steps.width_w > 0] - values_at_sites(cleared.network, lmp)[site]
