@@ -12,6 +12,7 @@ payment/<supplier> <customer> <hash>       Payment, by the hash of its name
 order/<supplier> <customer> <reference>    BankOrder, unless it is cancelled
 deduction/<supplier> <customer> <number>   Deduction of an invoice
 partial/<supplier> <month>                 a mark while only chosen customers have been invoiced for a period
+indirect/<supplier> <month>                a mark if the period's first run had `Rule.INDIRECT_ESTIMATES`
 account/<supplier> <customer>              CustomerAccount
 valid/<supplier> <month> <customer>        the number of the invoice that no credit note has cancelled, in 4 bytes
 issued/<supplier>                          the number of the supplier's last invoice or credit note, in 4 bytes
@@ -56,6 +57,7 @@ SERIES = b"series/"
 ORDER = b"order/"
 DEDUCTION = b"deduction/"
 PARTIAL = b"partial/"
+INDIRECT = b"indirect/"
 
 
 def key_of(kind: bytes, *names: str) -> bytes:
@@ -217,6 +219,10 @@ class SupplyBooks:
     def is_partial(self, supplier: str, month: str) -> bool:
         """Return whether only chosen customers have been invoiced for a period."""
         return self.records.get(key_of(PARTIAL, supplier, month)) is not None
+
+    def has_indirect_estimates(self, supplier: str, month: str) -> bool:
+        """Return False if a period was invoiced before protocol version 10. A new mark must not correct it."""
+        return month not in self.periods(supplier) or self.records.get(key_of(INDIRECT, supplier, month)) is not None
 
     def account(self, supplier: str, customer: str) -> CustomerAccount:
         """Return a customer's account. One that was never used is empty."""

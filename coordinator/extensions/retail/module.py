@@ -30,6 +30,7 @@ from coordinator.extensions.retail.books import (
     COMMUNITY,
     CONNECTION,
     DEDUCTION,
+    INDIRECT,
     INVOICE,
     ISSUED,
     NAME,
@@ -281,7 +282,10 @@ def new_run(
 ) -> Run:
     """Return a run under the rules that are in force."""
     rules = Rule.TARIFF_COMPONENTS.applies(view), Rule.OPEN_ITEMS.applies(view)
-    return Run(supplier, month, height, until_ms, *rules, customers, has_sales=Rule.LISTED_SALES.applies(view))
+    run = Run(supplier, month, height, until_ms, *rules, customers, has_sales=Rule.LISTED_SALES.applies(view))
+    if Rule.INDIRECT_ESTIMATES.applies(view):
+        return replace(run, has_indirect_estimates=SupplyBooks.of(view).has_indirect_estimates(supplier, month.name))
+    return run
 
 
 def check_period(books: SupplyBooks, supplier: str, period: str) -> None:
@@ -331,6 +335,8 @@ def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) 
     run = new_run(context.view, context.signer, month, block.height, block.time_ms + _RUN_MS, customers)
     check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
     context.records.put(RUN, run.encode())
+    if run.has_indirect_estimates:
+        context.records.put(key_of(INDIRECT, run.supplier, month.name), b"\x01")
     books = SupplyBooks(context.records)
     if customers and month.name not in books.periods(run.supplier):
         context.records.put(key_of(PARTIAL, run.supplier, month.name), b"\x01")

@@ -141,11 +141,11 @@ class Measuring:
                 if item.is_energy or reads_peak:
                     needs_each_step = bool(part.supply.community) or reads_peak
                     changes = timetable.changes[part.steps.start : part.steps.stop - 1]
-                    is_guess = _estimated(part.total, needs_each_step | changes) & (places != _FREE)
+                    is_guess = estimated_steps(part.total, needs_each_step | changes) & (places != _FREE)
                     is_estimated |= is_guess
                     is_read = ~part.total.is_unknown & ~part.total.is_substitute
                     if (is_guess & is_read).any():
-                        is_divided = (_estimated(part.total, changes) & (places != _FREE) & is_read).any()
+                        is_divided = (estimated_steps(part.total, changes) & (places != _FREE) & is_read).any()
                         self.warn(part.meter, _INTERPOLATED if is_divided or not reads_peak else _PEAK_INTERPOLATED)
                 for place in np.flatnonzero(np.bincount(places - _FREE)[1:]).tolist():
                     empty = Quantity(item, part.meter, basis.terms, place, 0, 0, tariff=basis.tariff)
@@ -333,7 +333,7 @@ def _exact_product(energy_wh: IntArray, prices: IntArray) -> int:
     return int(energy_wh.astype(object) @ prices.astype(object) if may_overflow else energy_wh @ prices)
 
 
-def _estimated(profile: Profile, changes_price: BoolArray) -> BoolArray:
+def estimated_steps(profile: Profile, changes_price: BoolArray | bool) -> BoolArray:
     """Return the steps whose energy is unknown, or is spread between two marks across a change of price or customer.
 
     `changes_price` has an entry for each edge between two steps.

@@ -413,7 +413,7 @@ class Run(Record):
     The request lapses at `until_ms`. Until it is done or has lapsed, no terms of supply can change.
     """
 
-    ADDED: ClassVar[int] = 4
+    ADDED: ClassVar[int] = 5
     supplier: str
     month: Month
     height: Height
@@ -426,6 +426,8 @@ class Run(Record):
     """If any are given, the others get no invoice."""
     has_sales: bool = False
     """False if it began before version 8. Its invoices do not say what trade has saved."""
+    has_indirect_estimates: bool = False
+    """False if its period was invoiced before version 10. Only the two sides of a sale then mark each other."""
 
     def covers(self, customer: str) -> bool:
         return not self.customers or customer in self.customers

@@ -6,15 +6,16 @@ and each gives or gets the same part of its energy, because their tariffs may di
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 
-from coordinator.extensions.contracts.granting import EXPORT, IMPORT, Claim, grant
+from coordinator.extensions.contracts.granting import EXPORT, IMPORT, Claim, Flow, grant
 from coordinator.extensions.contracts.terms import PPM
 from coordinator.extensions.retail.pricing import Basis, Pricing, Quantity
-from coordinator.extensions.retail.records import Item, Supply
+from coordinator.extensions.retail.records import Item, Run, Supply
 from coordinator.extensions.retail.tariffs import KWH_PER_MWH, ListedSale
 from coordinator.ledger.errors import Rejected
 from gridaccord_base.grouping import grouped
@@ -25,7 +26,7 @@ from topology.arrays import BoolArray, IntArray
 class Trader:
     """A supply of a customer with sales. `left_wh` and `is_estimated` have its export and import in its `steps`.
 
-    `is_trade_estimated` marks the steps in which its sales depend on an estimate for the other side.
+    `is_trade_estimated` marks the steps in which its sales depend on an estimate for somebody else.
     """
 
     meter: str
@@ -38,17 +39,28 @@ class Trader:
     lines: list[Quantity] = field(default_factory=list)
 
 
-def trade(sales: Sequence[ListedSale], traders: Sequence[Trader], pricing: Pricing, has_true_quantities: bool) -> None:
+def trade(
+    sales: Sequence[ListedSale], traders: Sequence[Trader], pricing: Pricing, run: Run, has_true_quantities: bool
+) -> None:
     """Take the energy of sales out of what the traders have left, and add their lines. Raises Rejected."""
     by_customer = grouped((trader.supply.customer, trader) for trader in traders)
     supplied = [sale for sale in sales if sale.seller in by_customer and sale.buyer in by_customer]
-    sell = _sell if has_true_quantities else _sell_before_v9
+    indirect = _indirect_estimates(supplied, traders, pricing) if run.has_indirect_estimates else {}
     for sale, sold_wh in zip(supplied, _granted_wh(supplied, traders, pricing), strict=True):
-        sell(sale, sold_wh, {EXPORT: by_customer[sale.seller], IMPORT: by_customer[sale.buyer]}, pricing)
+        sides = {EXPORT: by_customer[sale.seller], IMPORT: by_customer[sale.buyer]}
+        if has_true_quantities:
+            _sell(sale, sold_wh, sides, _estimated_steps(sale, sides, pricing) | indirect.get(sale, False), pricing)
+        else:
+            _sell_before_v9(sale, sold_wh, sides, pricing)
 
 
-def _sell(sale: ListedSale, sold_wh: IntArray, sides: Mapping[int, Sequence[Trader]], pricing: Pricing) -> None:
-    is_estimated = _estimated_steps(sale, sides, pricing)
+def _sell(
+    sale: ListedSale,
+    sold_wh: IntArray,
+    sides: Mapping[int, Sequence[Trader]],
+    is_estimated: BoolArray,
+    pricing: Pricing,
+) -> None:
     for direction, meters in sides.items():
         for trader, taken_wh in _pro_rata(sold_wh, meters, direction):
             trader.is_trade_estimated |= is_estimated[trader.steps] & (trader.left_wh[direction] > 0)
@@ -95,6 +107,45 @@ def _estimated_steps(sale: ListedSale, sides: Mapping[int, Sequence[Trader]], pr
             is_estimated[trader.steps] |= trader.is_estimated[direction]
     starts_s = pricing.calendar.edges_s[:-1]
     return is_estimated & (sale.from_s <= starts_s) & (starts_s < sale.until_s)
+
+
+def _indirect_estimates(
+    sales: Sequence[ListedSale], traders: Sequence[Trader], pricing: Pricing
+) -> dict[ListedSale, BoolArray]:
+    """Return the steps in which any estimate can change each sale.
+
+    An estimated sale makes an estimate of what both sides have left for their sales of the same or a later rank.
+    """
+    if not any(trader.is_estimated.any() for trader in traders):
+        return {}
+    calendar = pricing.calendar
+    is_unsure = defaultdict[Flow, BoolArray](lambda: np.zeros(len(calendar), np.bool_))
+    may_flow = defaultdict[Flow, BoolArray](lambda: np.zeros(len(calendar), np.bool_))
+    for trader in traders:
+        for direction in (EXPORT, IMPORT):
+            flow = trader.supply.customer, direction
+            is_unsure[flow][trader.steps] |= trader.is_estimated[direction]
+            may_flow[flow][trader.steps] |= trader.is_estimated[direction] | (trader.left_wh[direction] > 0)
+    offered_ppm = defaultdict[str, IntArray](lambda: np.zeros(len(calendar), np.int64))
+    may_trade = {}
+    for sale in sales:
+        steps = calendar.steps(sale.from_s, sale.until_s)
+        offered_ppm[sale.seller][steps] += sale.share_ppm
+        may_trade[sale] = np.zeros(len(calendar), np.bool_)
+        may_trade[sale][steps] = (may_flow[sale.seller, EXPORT] & may_flow[sale.buyer, IMPORT])[steps]
+    is_estimated = {sale: np.zeros(len(calendar), np.bool_) for sale in sales}
+    for _, of_rank in sorted(grouped((sale.rank, sale) for sale in sales).items()):
+        has_spread = True
+        while has_spread:
+            has_spread = False
+            for sale in of_rank:
+                is_reached = may_trade[sale] & (is_unsure[sale.seller, EXPORT] | is_unsure[sale.buyer, IMPORT])
+                has_spread |= bool((is_reached != is_estimated[sale]).any())
+                is_estimated[sale] = is_reached
+                is_unsure[sale.buyer, IMPORT] |= is_reached
+                # Buyers whose shares add up to at most the whole export take nothing from each other.
+                is_unsure[sale.seller, EXPORT] |= is_reached & (offered_ppm[sale.seller] > PPM)
+    return is_estimated
 
 
 def _granted_wh(sales: Sequence[ListedSale], traders: Sequence[Trader], pricing: Pricing) -> IntArray:

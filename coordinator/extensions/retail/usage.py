@@ -20,7 +20,7 @@ from coordinator.extensions.retail.leaps import day_warnings, span_warnings, ste
 from coordinator.extensions.retail.peaks import changes_charges, with_highest_peaks
 from coordinator.extensions.retail.pricing import Basis, Pricing, Quantity, Usage
 from coordinator.extensions.retail.profiles import Calendar, Profile, register_profile, total_profile
-from coordinator.extensions.retail.quantities import Measuring, Metered
+from coordinator.extensions.retail.quantities import Measuring, Metered, estimated_steps
 from coordinator.extensions.retail.records import (
     DAY_ITEMS,
     HOUR_S,
@@ -93,11 +93,17 @@ class _Flows:
     """The import and the export under contracts and sales. Communities and tariffs get the rest."""
     traded: Sequence[Quantity] = ()
     is_trade_estimated: BoolArray | bool = False
+    is_share_estimated: BoolArray | tuple[bool, bool] = (False, False)
+    """Whether any member's estimate can change `bought_wh`, and `sold_wh`."""
     peaks: Metered | None = None
     """The import from which peaks are read, if it is not the metered one."""
 
     def left_wh(self, *, is_export: bool) -> IntArray:
         return (self.exports if is_export else self.imports).energy_wh - self.covered_wh[int(is_export)]
+
+    def is_left_estimated(self, *, is_export: bool) -> BoolArray:
+        total = self.exports if is_export else self.imports
+        return estimated_steps(total, True) | (self.is_trade_estimated & (total.energy_wh > 0))
 
     def metered(self, *, is_export: bool) -> Metered:
         total = self.exports if is_export else self.imports
@@ -149,6 +155,8 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     communities = {flow.supply.community for of_customer in by_customer.values() for flow in of_customer}
     for name in sorted(communities - {""}):
         _share(books, name, members[name], calendar, measuring)
+        if run.has_indirect_estimates and (community := books.community(name, month.from_s)):
+            _mark_estimated_shares(community.key, members[name], calendar)
     usages = [_usage(customer, own, measuring, pricing) for customer, own in sorted(by_customer.items())]
     for usage in usages:
         _check_peaks(usage, by_customer[usage.customer], measuring, pricing)
@@ -339,7 +347,7 @@ def _sell(prices: PriceList, flows: Sequence[_Flows], run: Run, pricing: Pricing
         is_invoiced = flow.supply.supplier == run.supplier and run.covers(flow.supply.customer)
         unmarked = np.zeros_like(flow.imports.is_unknown)
         traders.append(Trader(flow.meter, flow.supply, flow.steps, left_wh, is_estimated, unmarked, is_invoiced))
-    trade(current, traders, pricing, prices.has_true_quantities)
+    trade(current, traders, pricing, run, prices.has_true_quantities)
     for flow, trader in zip(trading, traders, strict=True):
         flow.covered_wh = np.array([flow.imports.energy_wh, flow.exports.energy_wh]) - trader.left_wh[::-1]
         flow.traded = _summed([*flow.traded, *trader.lines], pricing)
@@ -390,6 +398,25 @@ def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: C
         one.bought_wh, one.sold_wh = bought_wh[one.steps, places[one.meter]], sold_wh[one.steps, places[one.meter]]
 
 
+def _mark_estimated_shares(key: SharingKey, members: Sequence[_Flows], calendar: Calendar) -> None:
+    """Mark the steps in which one member's estimate can change what the others buy and sell."""
+    if key is SharingKey.BY_OPERATOR:
+        return
+    may_flow = np.zeros((2, len(calendar)), np.bool_)
+    is_unsure = np.zeros_like(may_flow)
+    for member, is_export in product(members, (False, True)):
+        is_estimated = member.is_left_estimated(is_export=is_export)
+        is_unsure[int(is_export), member.steps] |= is_estimated
+        may_flow[int(is_export), member.steps] |= is_estimated | (member.left_wh(is_export=is_export) > 0)
+    is_sold_unsure = is_unsure.any(axis=0)
+    # A stated share goes to the grid if it is unused, so no buyer's import changes what another one gets.
+    is_bought_unsure = is_sold_unsure if key is SharingKey.BY_USE else is_unsure[1]
+    is_shared_unsure = np.array([is_bought_unsure, is_sold_unsure]) & may_flow.all(axis=0)
+    for member in members:
+        left_wh = np.array([member.left_wh(is_export=False), member.left_wh(is_export=True)])
+        member.is_share_estimated = is_shared_unsure[:, member.steps] & (left_wh > 0)
+
+
 def _hourly_shares_ppm(books: SupplyBooks, community: str, meter: str, calendar: Calendar) -> IntArray:
     months = []
     for from_s, until_s in calendar.months_s:
@@ -427,7 +454,10 @@ def _items(flows: _Flows) -> dict[Item, Metered]:
     ):
         items[of_grid] = replace(whole, energy_wh=flows.left_wh(is_export=whole is exports) - shared_wh)
         if flows.supply.community:
-            items[of_community] = replace(whole, energy_wh=np.broadcast_to(shared_wh, len(whole.energy_wh)))
+            is_substitute = whole.total.is_substitute | flows.is_share_estimated[int(whole is exports)]
+            total = replace(whole.total, is_substitute=is_substitute)
+            energy_wh = np.broadcast_to(shared_wh, len(whole.energy_wh))
+            items[of_community] = replace(whole, energy_wh=energy_wh, total=total)
     return items
 
 

@@ -8,6 +8,7 @@ import re
 import pytest
 
 from coordinator.extensions.retail.tariffs import ListedSale
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.retail.invoices.sales import SaleSettings
 from tests.gridaccord.retail.invoices.priced import hours, table
 from tests.gridaccord.retail.invoices.support import assert_books_add_up, books_of, edit, invoice, totals
@@ -159,6 +160,59 @@ def test_an_estimate_for_the_seller_marks_its_buyer(tmp_path, until):
     documents = invoice(tmp_path, FEBRUARY, "--estimate").json["invoices"]
     assert {entry["customer"]: entry["estimated"] for entry in documents} == {"B": True, "C": False, "S": True}
     assert sum(line["estimated_kwh"] for line in documents[0]["lines"]) == (45 if until == "2025-02-20" else 0)
+
+
+def estimates(folder):
+    """Return the estimated kWh of each marked invoice."""
+    documents = invoice(folder, FEBRUARY, "--estimate").json["invoices"]
+    marked = (entry for entry in documents if entry["estimated"])
+    return {entry["customer"]: sum(line.get("estimated_kwh", 0) for line in entry["lines"]) for entry in marked}
+
+
+LATE = "C", "M2", "home", hourly(1, times=hours("2025-01-30", "2025-02-20"))
+"""Its last 9 days are estimated: 216 kWh, of which 45 are at noon."""
+
+
+@pytest.mark.parametrize(
+    ("of_b", "of_c", "marked"),
+    [
+        ("from: 2025-01-01", "from: 2025-01-01", {"B": 22.5, "C": 216, "S": 45}),
+        ("from: 2025-01-02", "from: 2025-01-01", {"B": 0, "C": 216, "S": 45}),
+        ("from: 2025-01-01, share_percent: 60", "from: 2025-01-02", {"C": 216, "S": 18}),
+        ("from: 2025-01-01, share_percent: 50", "from: 2025-01-01, share_percent: 50", {"C": 216, "S": 22.5}),
+    ],
+    ids=["same rank", "served later", "served first", "own shares"],
+)
+def test_a_third_neighbour_marks_the_sales_that_its_estimate_can_change(tmp_path, of_b, of_c, marked):
+    sales = (f"  - {{seller: S, per_kwh: 15 ct/kWh, {keys}}}\n" for keys in (f"buyer: B, {of_b}", f"buyer: C, {of_c}"))
+    write(tmp_path, PRICES + "".join(sales), ROOF, HOUSE, LATE)
+    assert estimates(tmp_path) == marked
+
+
+def write_community(folder, key, *contracts):
+    community = f"communities:\n  street: {{key: {key}, buy_per_kwh: 15 ct/kWh, sell_per_kwh: 15 ct/kWh}}\n"
+    write(folder, PRICES.removesuffix("sales:\n") + community, *contracts)
+    file = folder / "customers.csv"
+    head, *rows = file.read_text().splitlines()
+    shares = (",street," + "50" * (key == "fixed" and not row.startswith("S")) for row in rows)
+    file.write_text("\n".join([f"{head},community,share_percent", *map(str.__add__, rows, shares)]))
+
+
+@pytest.mark.parametrize(
+    ("key", "marked"), [("by_use", {"B": 22.5, "C": 216, "S": 45}), ("fixed", {"C": 216, "S": 45})]
+)
+def test_a_member_marks_the_shared_energy_that_its_estimate_can_change(tmp_path, key, marked):
+    write_community(tmp_path, key, ROOF, HOUSE, LATE)
+    assert estimates(tmp_path) == marked
+
+
+def test_a_period_from_before_these_marks_gets_no_correction(tmp_path, monkeypatch):
+    write_community(tmp_path, "by_use", ROOF, HOUSE, LATE)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(Rule.INDIRECT_ESTIMATES, "since", 99)
+        assert estimates(tmp_path) == {"C": 216}
+    assert estimates(tmp_path) == {"C": 216}
+    assert books_of(tmp_path).last_number("supplier") == 3
 
 
 def test_the_name_of_a_sale_may_have_a_no_break_space():
