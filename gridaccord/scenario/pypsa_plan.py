@@ -12,6 +12,8 @@ from topology.grid import Case
 KEYS_THAT_KEEP_PLAN = (
     *("case", "allow_unread", "plan", "start", "intervals", "part_days", "regions", "groups", "seed", "segments"),
     *("price_reference", "market.round_limit", "market.window_per_mwh", "idle_stores"),
+    # The plan is made for these sizes.
+    *("extendable", "sizes"),
     # PyPSA commits units too.
     *("commitment", "plan_gap", "plan_nodes", "look_ahead_h"),
     # These act only together with another key.

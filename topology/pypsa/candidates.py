@@ -70,6 +70,10 @@ class CandidateReader:
     def expansion(self, parts: Mapping[Element, Parts]) -> Expansion:
         """Return the candidates. A store that has no size is missing in `parts`."""
         network = self._elements.network
+        # After PyPSA's plan, the reader has the elements of the solved copy.
+        by_name = {(element.kind, element.name): own for element, own in parts.items()}
+        every = self._elements.of(*DISPATCHED, *BRANCHES)
+        parts = {one: by_name[one.kind, one.name] for one in every if (one.kind, one.name) in by_name}
         hours = float(self._snapshots.series().weights_h.sum()) if self._snapshots.times else 1.0
         try:
             costs = {kind: network.c[kind].periodized_cost for kind in {element.kind for element in self._ids}}

@@ -220,7 +220,7 @@ class Elements:
         network = deepcopy(self.network, {id(vars(self.network).get("_model")): None})
         if self.is_expanded:
             network.optimize.fix_optimal_capacities()
-        for element in self.resized:
+        for element in self.extendable if self.has_candidates else self.resized:
             static = getattr(network.c, element.kind).static
             static.loc[static.index.get_level_values(-1) == element.name, _CAPACITY[element.kind]] = element.capacity[0]
         for kind, capacity in _CAPACITY.items():
@@ -228,6 +228,15 @@ class Elements:
             # PyPSA fails on a set capacity that is not extendable.
             getattr(network.c, kind).static[f"{capacity}_set"] = np.nan
         return network
+
+    def solved_as(self, network: Any) -> Elements:
+        """Return the elements of a solved `fixed_network`. Candidates stay marked as such."""
+        solved = Elements(self.source, network, has_candidates=self.has_candidates)
+        chosen = {(element.kind, element.name) for element in self.extendable if self.has_candidates}
+        for element in solved.of(*_CAPACITY):
+            if (element.kind, element.name) in chosen:
+                element.choose_size(float(element.capacity[0]))
+        return solved
 
     def of(self, *kinds: str) -> list[Element]:
         return [element for kind in kinds for element in self._kinds[kind]]

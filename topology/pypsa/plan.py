@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import warnings
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -18,7 +19,7 @@ import numpy as np
 
 from topology.arrays import FloatArray
 from topology.errors import GridError
-from topology.pypsa.elements import BRANCHES, DISPATCHED, EMITTED, STORES, Element, Elements
+from topology.pypsa.elements import BRANCHES, CANDIDATE, DISPATCHED, EMITTED, STORES, Element, Elements
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.stores import Stores
 
@@ -34,6 +35,7 @@ _SOLVER = {"output_flag": False, "threads": 1, "time_limit": _TIME_LIMIT_S}
 _LEEWAY_MW, _LEEWAY_SHARE = 2e-4, 1e-6
 """The leeway exceeds the few watts by which the market shifts demand and limits to find its prices."""
 _HIGHEST_PRICE = 1e5
+_LOST_LOAD_PER_MWH = 1e6
 _TOLERANCE_MW = 1e-4
 
 Following = bool | Literal["new", "never"]
@@ -205,6 +207,7 @@ def _solved(elements: Elements, restrict: Callable[..., None] | None, *, needs_p
     options = {"solver_name": "highs", "solver_options": _SOLVER, "progress": False}
     with _silence():
         network = elements.fixed_network()
+        shedding = _add_shedding(network, elements) if elements.has_candidates else []
         # HiGHS refuses a run with another number of threads than the caller's last one, unless its pool is ended.
         highspy.Highs.resetGlobalScheduler(True)
         try:
@@ -228,7 +231,23 @@ def _solved(elements: Elements, restrict: Callable[..., None] | None, *, needs_p
             "give --plan or `plan: true` to follow saved results, or --no-plan or `plan: never` to drop these rules"
         )
         raise GridError(elements.source, "", problem, remedy)
-    return Elements(elements.source, network)
+    if shedding:
+        with _silence():
+            network.remove("Generator", shedding)
+    return elements.solved_as(network)
+
+
+def _add_shedding(network: Any, elements: Elements) -> list[str]:
+    """Let the plan shed demand as a search for sizes does, and return the names of these generators.
+
+    Chosen sizes are tight, so even their rounding to whole watts could leave PyPSA without any plan.
+    """
+    peaks_mw = defaultdict[str, float](float)
+    for load in elements.of("loads"):
+        peaks_mw[load.text("bus")] += float(np.abs(load["p_set"]).max())
+    names = [f"{CANDIDATE} {bus}" for bus in peaks_mw]
+    network.add("Generator", names, bus=[*peaks_mw], p_nom=[*peaks_mw.values()], marginal_cost=_LOST_LOAD_PER_MWH)
+    return names
 
 
 @contextmanager

@@ -124,14 +124,17 @@ def case_of_network(network: Any, source: str, *, plan: Following = False, sizes
 
     `plan` chooses the elements whose decisions are fixed in the case (see `topology.pypsa.plan`). If there are such
     elements, PyPSA solves a copy of the network, unless `plan` is True and the saved results fit.
-    With `sizes`, the extendable elements become candidates. PyPSA's plan knows other sizes, so nothing follows it.
+    With `sizes`, the extendable elements become candidates. A plan is then made anew for these sizes, and a search for
+    sizes follows none.
     """
     entries = account_of(network, source).entries
     elements = Elements(source, network, has_candidates=sizes is not None)
     candidates = None if sizes is None else CandidateReader(elements, sizes)
+    if candidates:
+        plan = "never" if plan == "never" or sizes == "largest" else False
 
     def case_of(elements: Elements, candidates: CandidateReader | None) -> Case:
-        reader = _Reader(elements, "never" if candidates else plan, is_for_search=sizes == "largest")
+        reader = _Reader(elements, plan, is_for_search=sizes == "largest")
         case = reader.case(Path(source).stem).with_account(entries)
         return replace(case, expansion=candidates.expansion(reader.parts)) if candidates else case
 

@@ -84,6 +84,12 @@ def test_the_least_cost_is_that_of_pypsa(seed):
     assert sizing.total_cost == pytest.approx(optimized(network), rel=3e-6)
 
 
+def test_a_study_of_the_sized_network_costs_what_the_search_has_found():
+    sizing = size(random_network(1), sizing_gap=1e-6)
+    totals = ga.Study(sizing.scenario).simulate().totals
+    assert (totals["total_cost"], totals["shed_mwh"]) == pytest.approx((sizing.operating_cost, 0), rel=1e-5)
+
+
 def two_plants(**first):
     """100 MW for 4 h in each period. A MW of oil costs 400 in a period, `early` 300 in both, and `late` 50."""
     network = town(100)
@@ -157,6 +163,28 @@ def test_the_sized_scenario_is_the_whole_network_with_its_retired_plants(tmp_pat
     assert [file.name for file in (tmp_path / "out").glob("*.yaml")] == ["sized.yaml"]
     for source in (tmp_path / "out" / "sized.yaml", held.scenario):
         assert ga.Study(source).simulate().totals["total_cost"] == pytest.approx(held.operating_cost) == 400 * 5
+
+
+def evening_peaks():
+    """Each period begins with 2 h of darkness and ends with 2 h of sun. Only a cycle can serve its first 20 MWh."""
+    network = town(10)
+    network.investment_periods = [2030, 2040]
+    network.add("Generator", "sun", bus="town", p_nom=20, marginal_cost=5, p_max_pu=[0, 0, 1, 1] * 2)
+    cells = {"max_hours": 2, "p_nom_extendable": True, "capital_cost": 7, "cyclic_state_of_charge_per_period": True}
+    network.add("StorageUnit", "cells", bus="town", **cells)
+    return network
+
+
+def test_a_study_of_the_sized_network_keeps_the_cycle_of_each_period():
+    sizing = size(evening_peaks())
+    assert sizing.sizes == {"cells": 10}
+    totals = ga.Study(sizing.scenario).simulate().totals
+    assert (totals["total_cost"], totals["shed_mwh"]) == pytest.approx((2 * 40 * 5, 0), abs=0.01)
+
+
+def test_sizes_that_cannot_serve_all_demand_still_get_a_plan():
+    totals = ga.Study(evening_peaks(), extendable=True, sizes={"cells": 9}).simulate().totals
+    assert totals["shed_mwh"] == pytest.approx(2 * 2, abs=0.01)
 
 
 def test_only_without_foresight_does_each_period_close_a_long_cycle():
