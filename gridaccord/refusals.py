@@ -13,6 +13,7 @@ from gridaccord_base.verdicts import StrictError, Strictness, doubts
 IN_MARKETS = frozenset(
     {
         "battery-without-energy-limit",
+        "controller-series-unread",
         "feeder-data-left-out",
         "link-without-rating",
         "machine-losses-ignored",

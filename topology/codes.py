@@ -49,8 +49,15 @@ CASE_WITHOUT_COSTS = Code(
 IGNORED_ACTIVE_POWER = Code(
     "ignored-active-power",
     Kind.INEXACT_RESULT,
-    "unreadable data on active power is left out: a record with `allow_unread`, or the series of a `ConstControl`",
+    "`allow_unread` leaves out a record that cannot be read, and that would change active power",
     "remove the record, or replace it by elements that can be read",
+    _GRID,
+)
+CONTROLLER_SERIES_UNREAD = Code(
+    "controller-series-unread",
+    Kind.INEXACT_RESULT,
+    "the series of a pandapower `ConstControl` cannot be read, although it would change active power",
+    "fill its gaps and give all controllers the same steps, or give the values in series.csv",
     _GRID,
 )
 MISNAMED_COLUMN = Code(

@@ -24,6 +24,8 @@ from topology.varying import SET_POINT, UNIT_MVAR
 
 _KIND = "series of controllers"
 _POWERS = ("p_mw", "q_mvar")
+_REACTIVE = ("q_mvar", "vm_pu", "step")
+"""If such a series cannot be read, the account names it among the data that only changes voltages."""
 _VARIABLES = {
     **dict.fromkeys(("load", "storage"), (*_POWERS, "scaling")),
     "sgen": (*_POWERS, "scaling", "max_p_mw"),
@@ -48,15 +50,15 @@ class ControlledSeries:
         for row in tables.get("controller", ()):
             saved = row.cells.get("object")
             if row.in_service and isinstance(saved, dict) and saved.get("_class") == "ConstControl":
+                is_reactive = False
                 with suppress(LookupError, TypeError, ValueError, AttributeError):
-                    self._add(plain(saved))
+                    settings = plain(saved)
+                    is_reactive = settings["variable"] in _REACTIVE
+                    self._add(settings)
                     self.read.add(row.id)
-                if row.id not in self.read:
-                    draft.note(
-                        "ConstControl series cannot be read, so the saved values stay",
-                        row.id,
-                        codes.IGNORED_ACTIVE_POWER,
-                    )
+                if row.id not in self.read and not is_reactive:
+                    problem = "ConstControl series cannot be read, so the saved values would stay"
+                    draft.note(problem, row.id, codes.CONTROLLER_SERIES_UNREAD)
         self.times = tuple(time.isoformat() for time in self._times(draft))
         draft.account.add(Use.USED, _KIND, "", sorted(self.read))
 
@@ -131,7 +133,8 @@ class ControlledSeries:
 
 
 def has_controlled_series(case: Case) -> bool:
-    return any(entry.kind == _KIND for entry in case.account)
+    has_unread = any(doubt.code == codes.CONTROLLER_SERIES_UNREAD.name for doubt in case.diagnostics)
+    return has_unread or any(entry.kind == _KIND for entry in case.account)
 
 
 def without_controlled_series(case: Case) -> Case:

@@ -64,9 +64,20 @@ def test_only_steps_without_times_get_an_announced_length(tmp_path, labels, seco
 @pytest.mark.parametrize(
     "series", [("line", "in_service", [[1], [0]]), ("sgen", "p_mw", [[1], [None]]), ("sgen", "p_mw", [[1], [2], [3]])]
 )
-def test_an_unread_series_is_an_inexact_result(tmp_path, series):
-    case = read_case(controlled(tmp_path, DEMAND, const_control(*series)))
-    assert raised("ignored-active-power", case.diagnostics).subjects == ("controller_1",)
+def test_an_unread_series_is_refused(tmp_path, series):
+    path = controlled(tmp_path, DEMAND, const_control(*series))
+    assert raised("controller-series-unread", read_case(path).diagnostics).subjects == ("controller_1",)
+    with pytest.raises(ga.StrictError, match="controller-series-unread"):
+        ga.Study(path).simulate()
+
+
+def test_an_unread_series_does_no_harm_if_it_is_replaced_or_only_reactive(tmp_path):
+    path = controlled(tmp_path, const_control("sgen", "p_mw", [[1], [None]]))
+    study = ga.Study(path, load_profile={"start": "2030-01-01T00:00Z", "factors": [0.5]})
+    assert study.simulate().dispatch["load-1"].tolist() == [-30]
+    path = controlled(tmp_path, DEMAND, const_control("sgen", "q_mvar", [[1], [None]]))
+    assert ga.Study(path).simulate().dispatch["load-1"].tolist() == [-20, -40]
+    assert read_case(path).reactive.unmodelled
 
 
 def test_other_series_replace_the_controllers(tmp_path):
