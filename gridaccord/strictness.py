@@ -38,6 +38,7 @@ RETIRED_CODES = {
     "sizes-idle-line": "before 0.11.0, a search for sizes secured outages that split the chosen grid",
     "store-outside-plan": "before protocol version 7, a plan took the power of some stores as given",
     "store-price-in-feeder": "before 0.11.0, a parent's price could ignore a store behind a full line",
+    "store-redispatch-gain": "in release 0.6.0, redispatch paid stores more than their plans would earn",
     "stores-inside-limit": "before 0.11.0, a limit had no price if stores stopped just short of it",
     "surplus-within-groups": "before protocol version 10, each group kept its own surplus from losses",
     "uplift-across-islands": "before protocol version 10, unconnected regions shared their uplift",

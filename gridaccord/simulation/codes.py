@@ -154,13 +154,6 @@ OPERATOR_DEFICIT = Code(
     "operators buy positions back for more than the lines earn",
     "if a line's outage or lower rating is known a day ahead, put it into the forecast",
 )
-STORE_REDISPATCH_GAIN = Code(
-    "store-redispatch-gain",
-    Kind.INEXACT_RESULT,
-    "in a stored study of release 0.6.0, redispatch pays stores more than their plans would earn",
-    "subtract this amount from the profit of stores and the cost of redispatch",
-    ("payments",),
-)
 OPERATOR_PAYS_UPLIFT = Code(
     "operator-pays-uplift",
     Kind.EVENT,

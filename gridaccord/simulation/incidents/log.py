@@ -131,7 +131,7 @@ class Kind(Enum):
         "another dispatch of loads and units may save about {total} (bus {names})",
     )
     REDISPATCH = (
-        codes.STORE_REDISPATCH_GAIN,
+        _retired_doubt("store-redispatch-gain"),
         "stores earn about {total} more with redispatch than their plans would ({names})",
     )
 
