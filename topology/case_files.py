@@ -54,6 +54,7 @@ def read_case(
     can_import: bool = False,
     has_other_series: bool = False,
     sizes: ExtendableSizes = None,
+    may_grow: bool = False,
 ) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
@@ -62,6 +63,7 @@ def read_case(
     `has_other_series` says that a scenario's own series replace those of pandapower's controllers.
     `can_import` is for the grid of one region, whose units need not cover its demand.
     With `sizes`, the extendable elements of a PyPSA network become candidates.
+    `may_grow` says that a scenario may add capacity.
     Raise GridError with the name of the file.
     """
     _check_sizes(path)
@@ -69,21 +71,27 @@ def read_case(
         case = _read_case(path, plan, has_other_series, sizes)
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
-    case = accepted(case, str(path), allow_unread=allow_unread, can_import=can_import)
+    case = accepted(case, str(path), allow_unread=allow_unread, can_import=can_import, may_grow=may_grow)
     if has_controlled_series(case):
         # The file may be gone when a scenario replaces these series. Its saved values alone may be unusable.
         with suppress(GridError):
-            saved = read_case(path, allow_unread=allow_unread, can_import=can_import, has_other_series=True)
+            saved = read_case(
+                path, allow_unread=allow_unread, can_import=can_import, has_other_series=True, may_grow=may_grow
+            )
             case = replace(case, readings=(case, saved))
     return case
 
 
-def accepted(case: Case, source: str, *, allow_unread: bool = False, can_import: bool = False) -> Case:
+def accepted(
+    case: Case, source: str, *, allow_unread: bool = False, can_import: bool = False, may_grow: bool = False
+) -> Case:
     """Return a case from any reader, checked and with a branch for each circuit. Raises GridError."""
     if not allow_unread:
         check_account(case.account, source)
 
     def checked(case: Case) -> Case:
+        if may_grow or case.expansion:
+            case = replace(case, may_grow=True)
         return check_plausibility(with_single_circuits(with_usable_reactive(case)), source, can_import=can_import)
 
     return with_each_period(case, checked)

@@ -39,7 +39,7 @@ _WITH_DEFAULT = {
 }
 
 
-def graph_source(source: Any) -> object:
+def graph_source(source: Any, *, may_grow: bool = False) -> object:
     """Return the scenario of a graph that a result has given, or the case of any other graph. Other sources pass.
 
     Raises ConfigurationError, GridError.
@@ -61,31 +61,40 @@ def graph_source(source: Any) -> object:
             frames[name] = pd.DataFrame([*rows.values()], dtype=object)
     if "units" not in frames:
         raise ConfigurationError(f"{GRAPH}: it has no units; give a data frame as `graph.graph['units']`")
-    return _case_of_frames(frames)
+    return _case_of_frames(frames, may_grow)
 
 
 def case_of(
-    source: object, *, plan: Following = False, allow_unread: bool = False, sizes: ExtendableSizes = None
+    source: object,
+    *,
+    plan: Following = False,
+    allow_unread: bool = False,
+    sizes: ExtendableSizes = None,
+    may_grow: bool = False,
 ) -> Case:
     """Return the case of a path or an object. `read_case` has the options. Raises ConfigurationError, GridError."""
     if isinstance(source, str | PathLike):
-        return read_case(Path(source), plan=plan, allow_unread=allow_unread, sizes=sizes)
+        return read_case(Path(source), plan=plan, allow_unread=allow_unread, sizes=sizes, may_grow=may_grow)
     if isinstance(source, Case):
         return source
     if isinstance(source, Mapping):
-        return _case_of_frames(source)
+        return _case_of_frames(source, may_grow)
     if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
         if sizes is not None:
             # It will be read again, and the caller may change it meanwhile. A solver cannot be copied.
             source = deepcopy(source, {id(vars(source).get("_model")): None})
-        return _case_of_network(source, plan, allow_unread, sizes)
+        return _case_of_network(source, plan, allow_unread, sizes, may_grow)
     remedy = "give a path, a Scenario, a Case, a PyPSA network, a networkx graph, or a dictionary of data frames"
     raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
 
 
-def _case_of_network(network: object, plan: Following, allow_unread: bool, sizes: ExtendableSizes) -> Case:
+def _case_of_network(
+    network: object, plan: Following, allow_unread: bool, sizes: ExtendableSizes, may_grow: bool = False
+) -> Case:
     name = str(getattr(network, "name", "") or "PyPSA network")
-    case = accepted(case_of_network(network, name, plan=plan, sizes=sizes), name, allow_unread=allow_unread)
+    case = accepted(
+        case_of_network(network, name, plan=plan, sizes=sizes), name, allow_unread=allow_unread, may_grow=may_grow
+    )
     if case.expansion is None:
         return case
     return replace(
@@ -93,7 +102,7 @@ def _case_of_network(network: object, plan: Following, allow_unread: bool, sizes
     )
 
 
-def _case_of_frames(frames: Mapping[str, object]) -> Case:
+def _case_of_frames(frames: Mapping[str, object], may_grow: bool) -> Case:
     """Pass the frames through the reader of CSV files, so that they get the same checks and messages."""
     with TemporaryDirectory() as folder:
         for name, text in (_WITH_DEFAULT | {name: _as_csv(name, frame) for name, frame in frames.items()}).items():
@@ -101,7 +110,7 @@ def _case_of_frames(frames: Mapping[str, object]) -> Case:
             file.parent.mkdir(exist_ok=True)
             file.write_text(text, encoding="utf-8", newline="")
         try:
-            case = read_case(Path(folder))
+            case = read_case(Path(folder), may_grow=may_grow)
             _ = case.actual and case.actual.series  # Reads them while the folder exists.
         except GridError as error:
             raise ConfigurationError(str(error).replace(folder, _FRAMES)) from None

@@ -84,7 +84,7 @@ class Study:
         """
         if isinstance(source, str | PathLike) and Path(source).suffix.lower() in (".yaml", ".yml"):
             source = read_scenario(source)
-        source = graph_source(source)
+        source = graph_source(source, may_grow=any(map(keys.get, _ADDITIONS)))
         if "case" in keys:
             raise ConfigurationError("case: give the case as the first argument of Study")
         reading: dict[str, Any] = {
@@ -92,9 +92,9 @@ class Study:
             for key in ("plan", "allow_unread")
         }
         reading["allow_unread"] = reading["allow_unread"] is True
-        additions = (keys.get(key, isinstance(source, Scenario) and getattr(source, key)) for key in _ADDITIONS)
+        may_grow = any(keys.get(key, isinstance(source, Scenario) and getattr(source, key)) for key in _ADDITIONS)
         factor = keys.get("demand_factor", source.demand_factor if isinstance(source, Scenario) else 1)
-        if reading["plan"] is True and (any(additions) or factor != 1):
+        if reading["plan"] is True and (may_grow or factor != 1):
             reading["plan"] = False  # As in `Scenario.following`.
         sizing = {key: getattr(source, key) for key in _READ_SIZES} if isinstance(source, Scenario) else {}
         sizing |= plain({key: keys[key] for key in _READ_SIZES if key in keys})
@@ -103,10 +103,10 @@ class Study:
             sizing = {key: getattr(sized, key) for key in _READ_SIZES}
             unchanged = {"series": (), "demand_factor": 1.0, **dict.fromkeys(_ADDITIONS, ())}
             bare = source.model_copy(update={**reading, **sizing, **unchanged})
-            case = bare.with_extendable_sizes(bare.read_bare_case())
+            case = bare.with_extendable_sizes(bare.read_bare_case(may_grow=may_grow))
             document, held = _document_of(source), source.held_case and case
         else:
-            case = case_of(source, **reading, sizes=sized.extendable_sizes)
+            case = case_of(source, **reading, sizes=sized.extendable_sizes, may_grow=may_grow)
             held = None if isinstance(source, str | PathLike) else case
             path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(case.grid.name)
             document = {"name": case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}

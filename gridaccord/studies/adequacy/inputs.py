@@ -226,7 +226,9 @@ def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple
     """Yield the name, the scenario and the case of each weather year. Raises GridAccordError."""
     years: dict[str, list[SeriesFile]] = loaded_weather(source)["years"]
     case = scenario.with_extendable_sizes(
-        scenario.model_copy(update={"series": (), "changes": (), "candidates": ()}).read_bare_case()
+        scenario.model_copy(update={"series": (), "changes": (), "candidates": ()}).read_bare_case(
+            may_grow=scenario.has_additions
+        )
     )
     if scenario.held_case is None:
         names = {entry.file.name for entries in (scenario.series, *years.values()) for entry in entries}

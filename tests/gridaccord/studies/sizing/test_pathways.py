@@ -5,6 +5,7 @@ import json
 from dataclasses import replace
 
 import numpy as np
+import pandas as pd
 import pytest
 from scipy.optimize import linprog
 
@@ -32,6 +33,21 @@ def plan(*candidates, case=TOWN, **keys):
 
 def sizes_of(sizing, name):
     return sizing.pathway["size"].xs(name, level="id").tolist()
+
+
+def test_few_units_are_no_sign_of_kw_if_the_scenario_adds_enough():
+    tables = {
+        "buses": pd.DataFrame({"demand_mw": [200]}, index=["c"]),
+        "units": pd.DataFrame({"bus": "c", "min_mw": 0, "max_mw": [1]}, index=["old"]),
+        "cost_polynomials": pd.DataFrame({"c0": 0, "c1": [10]}, index=["old"]),
+    }
+    sizing = plan(plant("gas", 20, 1000), case=tables)
+    assert sizing.sizes == {"gas": 199}
+    added = {"add": "unit", "id": "gas", "bus": "c", "max_mw": 199, "marginal_cost": 20}
+    for study in (ga.Study(sizing.scenario), ga.Study(tables, changes=[added])):
+        assert study.simulate().totals["total_cost"] == pytest.approx(10 + 199 * 20)
+    with pytest.raises(ga.GridAccordError, match="look like kW"):
+        ga.Study(tables, changes=[added | {"max_mw": 0.5}])
 
 
 def test_a_plan_waits_for_a_cheaper_period_and_discounts_each_year():
