@@ -12,6 +12,7 @@ from gridaccord.screen import Section, labelled, table_section, whole
 from gridaccord.studies.sizing.projects import Project
 from gridaccord.studies.sizing.result import Sizing
 from gridaccord_base.grouping import grouped
+from topology.expansion import share_of_hours
 
 NO_FIGURE = "\N{EN DASH}"
 _MONEY_DIGITS = 6
@@ -94,15 +95,25 @@ def span_text(sizing: Sizing) -> str:
             len(sizing.years) > 1
         )
     last_year = sizing.periods.index[-1] + sizing.periods["years"].iloc[-1] - 1
-    return f"as the present value of {sizing.periods.index[0]} to {last_year}"
+    span = f"as the present value of {sizing.periods.index[0]} to {last_year}"
+    return span if _is_year(sizing) else f"{span}, with only {sizing.hours:,g} h of each year"
+
+
+def period_unit(sizing: Sizing) -> str:
+    """Return the unit of a period's costs. They count only for the studied hours of a year."""
+    return f"{sizing.currency} a year" if _is_year(sizing) else f"{sizing.currency} in {sizing.hours:,g} h"
+
+
+def _is_year(sizing: Sizing) -> bool:
+    return share_of_hours(sizing.hours) == 1
 
 
 def pathway_rows(sizing: Sizing) -> list[list[str]]:
-    """Return a column for each period. The rows have its yearly costs, and then the size of each candidate."""
+    """Return a column for each period. The rows have its costs, and then the size of each candidate."""
     headings, *capacities = capacity_rows(sizing)
     periods = RoundedCosts.of(sizing).periods
     costs = (
-        [f"{label} ({sizing.currency} a year)", *(money_text(period[column]) for period in periods)]
+        [f"{label} ({period_unit(sizing)})", *(money_text(period[column]) for period in periods)]
         for column, label in enumerate(("operation", "new capacity"))
     )
     return [headings, *costs, *capacities]

@@ -136,6 +136,8 @@ def _main_figures(report: ClearReport, asset: str, details: bool) -> dict[str, s
     }
     if report.saved:
         pairs["redispatch"] = f"{sum(map(sum, report.saved.by_region.values())):,.2f} MW of change"
+        if added_mw := report.saved.added_demand_mw:
+            pairs["redispatch"] += f"; it also follows the demand, which is {added_mw:+,.2f} MW from the saved point's"
     pairs |= _cost_pairs(result.figures, result.penalties, unit, is_saved=asset == CHANGE)
     if central := report.central:
         difference = _relative(report.relative_difference)

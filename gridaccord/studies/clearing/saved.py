@@ -55,6 +55,8 @@ class SavedReport:
     security: Mapping[str, Any]
     ac: Mapping[str, Any] | None
     redispatch: Sequence[Redispatch] = ()
+    added_demand_mw: float = 0.0
+    """How far a series puts the interval's demand above that of the saved point. The redispatch includes this."""
 
     @property
     def by_region(self) -> dict[str, tuple[float, float]]:
@@ -75,7 +77,10 @@ def saved_report(market: ScenarioMarket, result: IntervalResult, say: Say, *, ac
         if unit in saved_w and (change_w := watts(power_mw) - saved_w[unit])
     )
     report = check_saved_point(market.case, say, ac=ac)
-    return replace(report, redispatch=sorted(changes, key=lambda one: -abs(one.change_mw)))
+    saved_demand_w = sum(interval_demand_w(market.case.grid, MarketInterval()).values())
+    added_w = sum(interval_demand_w(market.case.grid, result.interval).values()) - saved_demand_w
+    redispatch = sorted(changes, key=lambda one: -abs(one.change_mw))
+    return replace(report, redispatch=redispatch, added_demand_mw=added_w / W_PER_MW)
 
 
 def check_saved_point(case: Case, say: Say = quiet, *, ac: bool = False) -> SavedReport:

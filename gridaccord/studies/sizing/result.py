@@ -32,7 +32,7 @@ _LEAST_MWH = 0.005
 class Sizing:
     """The sizes with the least expected cost. Money is for the studied hours, as the years' weighted mean.
 
-    In a plan with periods, money is the present value of all their years, and sizes are those of the last period.
+    In a plan with periods, money is the present value of these hours in all years. Sizes are those of the last period.
     In a PyPSA network with investment periods, each element has one size for its whole life, and `sizes` has them all.
     """
 

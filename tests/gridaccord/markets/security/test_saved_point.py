@@ -140,3 +140,10 @@ def test_shed_demand_does_not_count_as_a_disclosed_offer(tmp_path):
     result = gridaccord("clear", folder, "--json").json
     assert result["shed"]
     assert result["disclosed_share"] == 1
+
+
+def test_a_redispatch_says_that_it_follows_a_series_of_demand(tmp_path):
+    series = [SeriesRow(hour(number), "demand", "c", 170) for number in range(2)]
+    following = gridaccord("clear", triangle(tmp_path / "series", rating_mw=200, series=series)).out
+    assert "30.00 MW of change; it also follows the demand, which is -30.00 MW" in " ".join(following.split())
+    assert "follows the demand" not in gridaccord("clear", triangle(tmp_path / "plain")).out

@@ -341,6 +341,7 @@ def test_the_command_writes_the_scenario_of_each_period_and_resumes(tmp_path):
     assert [*first["years"]] == ["2030", "2040 calm", "2040 windy"]
     again = gridaccord(*command, "--resume")
     assert "as the present value of 2030 to 2049" in again.out
+    assert "operation (EUR a year)" in again.out
     assert json.loads((tmp_path / "out/sizing.json").read_text())["total_cost"] == pytest.approx(first["total_cost"])
     later = ga.Study(tmp_path / "out/sized-2030.yaml").simulate().totals["total_cost"]
     assert later == pytest.approx(first["periods"][0]["operating_cost"], abs=10)
