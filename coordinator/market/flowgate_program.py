@@ -174,6 +174,13 @@ class FlowgateProgram:
         return self.balance.components
 
 
+class DispatchPrices(NamedTuple):
+    """The prices before the pricing run. They belong to the exact bounds, so they show which further offers pay."""
+
+    energy_price: FloatArray
+    shadow_price: FloatArray
+
+
 @dataclass(frozen=True)
 class Optimum:
     """The optimal quantities (W), the prices (micro-units per MWh), and the signed violations of elastic rows (W).
@@ -190,6 +197,8 @@ class Optimum:
     moves: tuple[FloatArray, ...] = ()
     leftover_w: FloatArray | float = 0.0
     """The surplus that each component keeps without a price (see `leftovers`)."""
+    dispatch_prices: DispatchPrices | None = None
+    """They are given only if a bound counts as reached, but its rest is worth using."""
 
 
 @dataclass(frozen=True)

@@ -16,12 +16,15 @@ therefore smaller by `VERIFIER_MARGIN_FINE`.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import numpy as np
 
 from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_per_mwh, largest
 from coordinator.market.coupling.announcement import Announcement, check_canonical
 from coordinator.market.coupling.price_rule import check_round_prices
 from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem
+from coordinator.market.coupling.wire import read_prices
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import FINE_BITS, PRICE_BITS, dot, exact_sum, multiply
 from coordinator.market.leftovers import most_leftover_w
@@ -43,8 +46,27 @@ def check_announcement(problem: RoundProblem, announced: Announcement, rules: Ma
         check_round_prices(problem.exact, announced.message, VERIFIER_MARGIN_FINE)
         _check_row_costs(problem.exact, announced)
         _check_gap(problem.exact, announced, rules)
+        check_dispatch_prices(problem.exact, announced, rules)
     except FixedPointRangeError as error:
         raise CertificateError("range", "the round's result", str(error)) from error
+
+
+def check_dispatch_prices(exact: ExactProblem, announced: Announcement, rules: MarketRules) -> None:
+    """Check that any dispatch prices are needed, and optimal for the exact bounds.
+
+    Regions publish the offers that these prices call for, so false ones could reveal all offers.
+    """
+    if not announced.message.HasField("dispatch_prices"):
+        return
+    strict = replace(rules, most_miss_w=0)
+    worth_of_rests = _gap(exact, announced, strict)[0] - _gap(exact, announced, rules)[0]
+    if 4 * worth_of_rests <= rules.gap_floor_micro_per_h:
+        raise CertificateError("price", "the dispatch prices", "no bound has a rest that is worth using")
+    energy, shadow = read_prices(announced.message.dispatch_prices, len(exact.base_w), len(exact.gate_min_w))
+    before = replace(announced, energy_price=energy, shadow_price=shadow)
+    if not np.array_equal(shadow[exact.costs.gate], announced.shadow_price[exact.costs.gate]):
+        raise CertificateError("price", "the dispatch prices", "they change the price of a row with a cost")
+    _check_gap(exact, before, strict)
 
 
 def _check_quantities(problem: RoundProblem, announced: Announcement, rules: MarketRules) -> None:
@@ -104,6 +126,15 @@ def _check_row_costs(exact: ExactProblem, announced: Announcement) -> None:
 
 def _check_gap(exact: ExactProblem, announced: Announcement, rules: MarketRules) -> None:
     """Check that the accepted quantities are optimal at the announced prices, within the gap tolerance."""
+    gap, allowed, worst = _gap(exact, announced, rules)
+    if gap > allowed:
+        steps = len(announced.accepted_w)
+        element = f"published step {worst}" if worst < steps else f"controllable link {worst - steps}"
+        raise CertificateError("gap", element, f"the gap is {gap} micro-units per hour, but only {allowed} are allowed")
+
+
+def _gap(exact: ExactProblem, announced: Announcement, rules: MarketRules) -> tuple[int, int, int]:
+    """Return the gap and its tolerance in micro-units per hour, and the column with the largest term."""
     quantity, steps = np.concatenate([announced.accepted_w, announced.link_w]), len(announced.accepted_w)
     energy, mu = announced.energy_price, announced.shadow_price
     reduced = (exact.price_micro_per_mwh << PRICE_BITS) - exact.balance.worth(energy)
@@ -126,7 +157,4 @@ def _check_gap(exact: ExactProblem, announced: Announcement, rules: MarketRules)
     offered, widths = exact.price_micro_per_mwh[:steps], exact.upper_w[:steps]
     dearest = highest_price_micro_per_mwh(offered, widths, announced.accepted_w, energy, mu)
     gap, allowed = gap_micro_per_h(terms.total() + gates), rules.gap_tolerance_micro_per_h(cost, dearest, len(energy))
-    if gap > allowed:
-        worst = int(terms.high.argmax()) if len(quantity) else 0
-        element = f"published step {worst}" if worst < steps else f"controllable link {worst - steps}"
-        raise CertificateError("gap", element, f"the gap is {gap} micro-units per hour, but only {allowed} are allowed")
+    return gap, allowed, int(terms.high.argmax()) if len(quantity) else 0

@@ -13,11 +13,11 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.published import POWER_LIMIT_W
 from coordinator.market.coupling.round_problem import ExactProblem, RoundProblem, accepted_w
 from coordinator.market.coupling.rounding import rounded_with_links
-from coordinator.market.coupling.wire import HUB, bitmap, expect, integers, scattered, to_fine
+from coordinator.market.coupling.wire import HUB, bitmap, expect, integers, read_prices, scattered, to_fine
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import FINE_BITS, PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
+from coordinator.market.fixed_point import FINE_BITS, to_fixed_price
 from coordinator.market.flowgate_prices import Dispatched, solve_flowgates
-from coordinator.market.flowgate_program import Optimum
+from coordinator.market.flowgate_program import DispatchPrices, Optimum
 from coordinator.market.prices_before_v7 import WitnessedOptimum
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
@@ -118,6 +118,15 @@ def announce(problem: RoundProblem, optimum: Optimum, interval: pb.Interval, rou
             pb.Moves(column=np.flatnonzero(fine).tolist(), move_fine=fine[fine != 0].tolist())
             for fine in map(to_fine, optimum.moves)
         ],
+        dispatch_prices=None if optimum.dispatch_prices is None else _stated(optimum.dispatch_prices),
+    )
+
+
+def _stated(prices: DispatchPrices) -> pb.DispatchPrices:
+    energy, shadow = map(to_fixed_price, prices)
+    priced = np.flatnonzero(shadow)
+    return pb.DispatchPrices(
+        energy_price=energy.tolist(), priced_flowgate=priced.tolist(), shadow_price=shadow[priced].tolist()
     )
 
 
@@ -159,17 +168,16 @@ def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Anno
     ):
         expect(size == wanted, HUB, f"the result has {size} {what} instead of {wanted}")
     quantity = _quantity_w(exact, message)
+    energy_price, shadow_price = read_prices(message, components, gates)
     announcement = Announcement(
         message=message,
-        energy_price=integers(message.energy_price),
-        shadow_price=scattered(gates, message.priced_flowgate, message.shadow_price, HUB, "shadow prices"),
+        energy_price=energy_price,
+        shadow_price=shadow_price,
         violation_w=scattered(gates, message.violated_flowgate, message.violation_w, HUB, "violations"),
         accepted_w=quantity[: problem.step_count],
         link_w=quantity[problem.step_count :],
         imbalance_w=integers(message.imbalance_w),
     )
-    extreme = largest(announcement.energy_price, announcement.shadow_price)
-    expect(extreme < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
     power = largest(quantity, announcement.violation_w, announcement.imbalance_w)
     expect(power < POWER_LIMIT_W, HUB, f"a quantity of {power} W is out of range")
     return announcement

@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 
 from coordinator.market.certificate import largest, price_tolerance
-from coordinator.market.coupling.adoption import check_announcement
+from coordinator.market.coupling.adoption import check_announcement, check_dispatch_prices
 from coordinator.market.coupling.agreement import (
     Agreement,
     PublicCertificate,
@@ -47,7 +47,7 @@ from coordinator.market.coupling.rows.kept_outages import MOST_CUTS
 from coordinator.market.coupling.rows.sold_room import NO_JOINT_SALE, JointSale, with_sold_room
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, lines_digest, parse_interval
-from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.errors import CertificateError, FixedPointRangeError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, FINE_BITS, exact_sum, from_fixed, multiply
 from coordinator.market.link_directions import Directions
 from coordinator.market.offers import MarketRules
@@ -161,7 +161,13 @@ class Hub:
         result = announce(problem, optimum, self._interval, after._round)
         if after._rows.shares.room_weight:
             result.shares.CopyFrom(after._rows.shares)
-        after._store_result(read_announcement(problem, result))
+        announced = read_announcement(problem, result)
+        try:
+            check_dispatch_prices(problem.exact, announced, self._rules)
+        except CertificateError, FixedPointRangeError:
+            # A result is valid without these prices, so their rounding must not stop the market.
+            result.ClearField("dispatch_prices")
+        after._store_result(announced)
         vars(self).update(vars(after))
         return pb.CouplingResult(scope=self._scope, intervals=[result]).SerializeToString(deterministic=True)
 

@@ -159,6 +159,8 @@ class RoundResult:
     cost_price: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     """The shadow prices of the rows with a cost."""
     link_w: tuple[int, ...] = ()
+    dispatch_prices: tuple[IntArray, IntArray] | None = None
+    """The energy prices and the shadow prices before the pricing run, if the hub states them."""
 
 
 @dataclass(frozen=True)

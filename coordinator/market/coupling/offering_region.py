@@ -254,14 +254,15 @@ class OfferingRegion:
         cheap = state.steps.price_micro_per_mwh < state.low_price[state.steps.bus]
         return np.asarray(cheap & ~state.published)
 
-    def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
+    def _misplaced(self, state: IntervalState, price: FloatArray, reach: float = 0) -> BoolArray:
         """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
 
         Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
-        A step at the LMP is misplaced too, because it must share with the equal ones of others.
+        A step at the LMP is misplaced too, because it must share with the equal ones of others. So is a step within
+        `reach` of the LMP.
         """
         margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
-        tolerance = MISPLACED_TOLERANCE_MICRO
+        tolerance = MISPLACED_TOLERANCE_MICRO + reach
         wrong = np.where(self._inframarginal(state), margin > -tolerance, margin < tolerance)
         return np.asarray(wrong & ~state.published & (state.steps.width_w > 0))
 

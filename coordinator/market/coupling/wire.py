@@ -11,7 +11,7 @@ import numpy as np
 from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import FINE_BITS
+from coordinator.market.fixed_point import FINE_BITS, PRICE_BEYOND_RANGE, PRICE_LIMIT, magnitude
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -195,3 +195,14 @@ def step_contents(columns: Sequence[IntArray], converted: tuple[IntArray, IntArr
     for step, component, ratio in zip(*converted, strict=True):
         contents[step] += struct.pack(">qq", component, ratio)
     return contents
+
+
+def read_prices(
+    message: pb.IntervalResult | pb.DispatchPrices, components: int, rows: int
+) -> tuple[IntArray, IntArray]:
+    """Return the energy price of each component, and the shadow price of each row. Raises ProtocolError."""
+    energy = integers(message.energy_price)
+    expect(len(energy) == components, HUB, "the result does not cover every component")
+    shadow = scattered(rows, message.priced_flowgate, message.shadow_price, HUB, "shadow prices")
+    expect(magnitude(np.append(energy, shadow)) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
+    return energy, shadow

@@ -60,7 +60,9 @@ class MemberGroup(GroupHub):
         result.check_answers(self._merged_w, len(self.gates), len(self.lasting), self.rules)
         accepted_w = shared_pro_rata(result.accepted_w, self._merged_w, self._merged_step, self._pooled.width_w)
         result = result._replace(accepted_w=accepted_w)
-        return self._divide(result, balanced=message.balanced, takes_costs=message.takes_cost_rows)
+        return self._divide(
+            result, balanced=message.balanced, price_reach=message.price_reach, takes_costs=message.takes_cost_rows
+        )
 
     def vote(self, votes: Sequence[bytes]) -> bytes:
         """Accept the last result, or object with a new submission. Raises ProtocolError."""

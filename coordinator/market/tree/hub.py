@@ -330,7 +330,9 @@ class GroupHub:
         np.add.at(site_w, pool.link_site, integers(end.sign for end in self.network.public.link_ends) * result.link_w)
         return np.asarray(pool.factors @ site_w + pool.fixed_w)
 
-    def _divide(self, result: Result, *, balanced: bool, takes_costs: bool | None = None) -> list[bytes]:
+    def _divide(
+        self, result: Result, *, balanced: bool, price_reach: int, takes_costs: bool | None = None
+    ) -> list[bytes]:
         """Return the result of each member. `result.accepted_w` has an entry for each step of the pool.
 
         `takes_costs` says whether the hubs above take rows with a cost. The top hub gives None. A group passes it on
@@ -362,7 +364,9 @@ class GroupHub:
             link_w = result.link_w[network.member_link_ends[member]]
             own = Result.of(angle[seen], price[seen], by_tie[:, ties], accepted_w, by_gate[:, gates], link_w)
             about = self._scopes[member], self._interval, self._round
-            self._results.append(own.encode(*about, balanced=balanced, takes_costs=takes_costs))
+            self._results.append(
+                own.encode(*about, balanced=balanced, takes_costs=takes_costs, price_reach=price_reach)
+            )
         return self._results
 
     def _exchanges(self, certificates: Sequence[bytes]) -> list[Exchange]:

@@ -158,12 +158,20 @@ class Result(NamedTuple):
         expect(largest(self.shadow_price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
 
     def encode(
-        self, scope: pb.Scope, interval: pb.Interval, number: int, *, balanced: bool, takes_costs: bool
+        self,
+        scope: pb.Scope,
+        interval: pb.Interval,
+        number: int,
+        *,
+        balanced: bool,
+        takes_costs: bool,
+        price_reach: int = 0,
     ) -> bytes:
         """Return the message for the round with this number."""
         arrays = {name: one.tolist() for name, one in self._asdict().items() if name not in _OPTIONAL or one.any()}
         message = tree_pb2.MemberResult(scope=scope, interval=interval, round=number, balanced=balanced, **arrays)
         message.takes_cost_rows = takes_costs
+        message.price_reach = price_reach
         return message.SerializeToString(deterministic=True)
 
 

@@ -170,7 +170,9 @@ class MemberRegion(OfferingRegion):
         else:
             has_new_losses = is_balanced and not lacks_offers and self._average_losses()
         if not (lacks_offers or has_new_losses or (is_balanced and self._loaded_lines(0).size)):
-            return ACCEPT
+            if not (could_fill := self._misplaced(state, price, self._price_reach)).any():
+                return ACCEPT
+            state.include(could_fill)
         if is_balanced:
             self._add_gates(self._loaded_lines(objection_margin(state.round)))
         return self.submit()
@@ -186,6 +188,7 @@ class MemberRegion(OfferingRegion):
         self._states_costs = self.may_state_costs and (message.takes_cost_rows or bool(costs))
         state.round += 1
         self._result, self._result_digest = result, digest(data)
+        self._price_reach = message.price_reach / (1 << PRICE_BITS)
         return result, message.balanced
 
     def _curve_losses(self, *, lacks_offers: bool = False) -> bool:

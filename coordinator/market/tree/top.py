@@ -21,7 +21,15 @@ from coordinator.market.coupling.wire import HUB, expect, integers
 from coordinator.market.curved_losses import PRICE_TOLERANCE
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, shared_fairly
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
+from coordinator.market.fixed_point import (
+    ANGLE_BITS,
+    PRICE_BITS,
+    PRICE_LIMIT,
+    dot,
+    exact_sum,
+    from_fixed,
+    to_fixed_price,
+)
 from coordinator.market.flowgate_prices import solve_flowgates
 from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum, RowCosts
 from coordinator.market.offers import MICRO, MarketRules
@@ -31,6 +39,7 @@ from coordinator.market.tree.layout import GroupNetwork
 from coordinator.market.tree.messages import Result
 from coordinator.market.tree.proof import agreement, checked_link_w
 from protos.gridaccord.v1 import coupling_pb2 as pb
+from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import FloatArray, IntArray
 
 FEW_STEPS = 400
@@ -55,8 +64,8 @@ class TopGroup(GroupHub):
 
     def clear(self) -> list[bytes]:
         """Clear the published steps within the known limits, and return each member's result. Raises SolverError."""
-        result, balanced = self._cleared()
-        return self._divide(result, balanced=balanced)
+        result, balanced, price_reach = self._cleared()
+        return self._divide(result, balanced=balanced, price_reach=price_reach)
 
     def clear_like(self, results: Sequence[bytes]) -> list[bytes]:
         """Clear the market, but take the dispatch of another node's `results`, which may be any of the optimal ones.
@@ -64,19 +73,21 @@ class TopGroup(GroupHub):
         Raises ProtocolError unless it is feasible, and as cheap as the own one at the same prices. Also raises
         CertificateError and SolverError.
         """
-        (own, balanced), stated = self._cleared(), self._joined(None, results)[1]
+        (own, balanced, most_reach), stated = self._cleared(), self._joined(None, results)[1]
         stated = stated._replace(angle=own.angle)
         # A quadratic solver is less exact than a linear one. The regions check the prices of their losses themselves.
         allowed = PRICE_TOLERANCE if self._cost_gates.size else _PRICE_ROUNDING
         for mine, theirs in ((own.price, stated.price), (own.shadow_price, stated.shadow_price)):
             expect(largest(mine - theirs) <= allowed, HUB, "its prices do not follow the price rule")
+        price_reach = tree_pb2.MemberResult.FromString(results[0]).price_reach
+        expect(price_reach <= most_reach + allowed, HUB, "it calls for more offers than its dispatch could use")
         extra = self._cost_exact(stated) - self._cost_exact(own)
         expect(2 * extra <= self.rules.gap_floor_micro_per_h * MICRO, HUB, "its dispatch is not the cheapest")
         expect(
             np.array_equal(self._supply_w(own), self._supply_w(stated)), HUB, "its dispatch does not meet the demand"
         )
         checked_link_w(self.network, stated.link_w)
-        divided, size = self._divide(stated, balanced=balanced), self.network.size
+        divided, size = self._divide(stated, balanced=balanced, price_reach=price_reach), self.network.size
         flow_w = self._rows_w(stated)[size:] + self._angle_rows @ from_fixed(self.shared.angle[:size], ANGLE_BITS)
         low_w, high_w = integers(one.flow_min_w for one in self.gates), integers(one.flow_max_w for one in self.gates)
         excess_w = np.maximum(flow_w - high_w, low_w - flow_w) - stated.violation_w
@@ -109,8 +120,8 @@ class TopGroup(GroupHub):
         np.add.at(supply_w, integers(end.component for end in ends), integers(end.sign for end in ends) * result.link_w)
         return supply_w
 
-    def _cleared(self) -> tuple[Result, bool]:
-        """Return the optimum in integers, and whether it balances the grid."""
+    def _cleared(self) -> tuple[Result, bool, int]:
+        """Return the optimum in integers, whether it balances the grid, and its `price_reach`."""
         pool, public, buses = self._pooled, self.network.public, len(self._free)
         lines, steps, (quantity_w, optimum) = public.interconnection, len(pool.width_w), self._solved()
         if self.rules.is_exact:
@@ -130,7 +141,18 @@ class TopGroup(GroupHub):
             violation_w=np.rint(np.abs(optimum.violation_w[buses:])).astype(np.int64),
             link_w=link_w[integers(end.link for end in public.link_ends)],
         )
-        return result, not imbalance_w.any()
+        return result, not imbalance_w.any(), self._price_reach(optimum)
+
+    def _price_reach(self, optimum: Optimum) -> int:
+        """Return how far the pricing run has moved any LMP at most, if the rest of a bound is worth using.
+
+        A watt changes no flow by more than a watt. The energy price counts twice, because it also pays for losses.
+        """
+        if (before := optimum.dispatch_prices) is None:
+            return 0
+        of_limits = np.abs(optimum.shadow_price - before.shadow_price)[len(self._free) + len(self._no_losses) :].sum()
+        reach = 2 * np.abs(optimum.energy_price - before.energy_price).max() + of_limits
+        return min(round(float(reach) * (1 << PRICE_BITS)), PRICE_LIMIT)
 
     def _solved(self) -> tuple[FloatArray, Optimum]:
         """Return the accepted power of each step, and the optimum.

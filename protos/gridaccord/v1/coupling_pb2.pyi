@@ -317,7 +317,7 @@ class CouplingResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalResult, _Mapping]]] = ...) -> None: ...
 
 class IntervalResult(_message.Message):
-    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves", "shares")
+    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves", "shares", "dispatch_prices")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
@@ -332,6 +332,7 @@ class IntervalResult(_message.Message):
     IMBALANCE_W_FIELD_NUMBER: _ClassVar[int]
     MOVES_FIELD_NUMBER: _ClassVar[int]
     SHARES_FIELD_NUMBER: _ClassVar[int]
+    DISPATCH_PRICES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     energy_price: _containers.RepeatedScalarFieldContainer[int]
@@ -346,7 +347,18 @@ class IntervalResult(_message.Message):
     imbalance_w: _containers.RepeatedScalarFieldContainer[int]
     moves: _containers.RepeatedCompositeFieldContainer[Moves]
     shares: Shares
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ...) -> None: ...
+    dispatch_prices: DispatchPrices
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ..., dispatch_prices: _Optional[_Union[DispatchPrices, _Mapping]] = ...) -> None: ...
+
+class DispatchPrices(_message.Message):
+    __slots__ = ("energy_price", "priced_flowgate", "shadow_price")
+    ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
+    PRICED_FLOWGATE_FIELD_NUMBER: _ClassVar[int]
+    SHADOW_PRICE_FIELD_NUMBER: _ClassVar[int]
+    energy_price: _containers.RepeatedScalarFieldContainer[int]
+    priced_flowgate: _containers.RepeatedScalarFieldContainer[int]
+    shadow_price: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Moves(_message.Message):
     __slots__ = ("column", "move_fine")

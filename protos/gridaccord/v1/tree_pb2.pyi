@@ -24,7 +24,7 @@ class MemberSubmission(_message.Message):
     def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., steps: _Optional[_Union[_coupling_pb2.IntervalSubmission, _Mapping]] = ..., flowgates: _Optional[_Iterable[_Union[_coupling_pb2.Flowgate, _Mapping]]] = ..., factors: _Optional[bytes] = ..., loss_rows: _Optional[_Iterable[_Union[_coupling_pb2.LossRow, _Mapping]]] = ..., is_curve: _Optional[bool] = ...) -> None: ...
 
 class MemberResult(_message.Message):
-    __slots__ = ("scope", "interval", "round", "balanced", "angle", "price", "tie_shadow_price", "tie_violation_w", "accepted_w", "shadow_price", "violation_w", "link_w", "from_loss_price", "to_loss_price", "takes_cost_rows")
+    __slots__ = ("scope", "interval", "round", "balanced", "angle", "price", "tie_shadow_price", "tie_violation_w", "accepted_w", "shadow_price", "violation_w", "link_w", "from_loss_price", "to_loss_price", "takes_cost_rows", "price_reach")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
@@ -40,6 +40,7 @@ class MemberResult(_message.Message):
     FROM_LOSS_PRICE_FIELD_NUMBER: _ClassVar[int]
     TO_LOSS_PRICE_FIELD_NUMBER: _ClassVar[int]
     TAKES_COST_ROWS_FIELD_NUMBER: _ClassVar[int]
+    PRICE_REACH_FIELD_NUMBER: _ClassVar[int]
     scope: _coupling_pb2.Scope
     interval: _coupling_pb2.Interval
     round: int
@@ -55,7 +56,8 @@ class MemberResult(_message.Message):
     from_loss_price: _containers.RepeatedScalarFieldContainer[int]
     to_loss_price: _containers.RepeatedScalarFieldContainer[int]
     takes_cost_rows: bool
-    def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., interval: _Optional[_Union[_coupling_pb2.Interval, _Mapping]] = ..., round: _Optional[int] = ..., balanced: _Optional[bool] = ..., angle: _Optional[_Iterable[int]] = ..., price: _Optional[_Iterable[int]] = ..., tie_shadow_price: _Optional[_Iterable[int]] = ..., tie_violation_w: _Optional[_Iterable[int]] = ..., accepted_w: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., link_w: _Optional[_Iterable[int]] = ..., from_loss_price: _Optional[_Iterable[int]] = ..., to_loss_price: _Optional[_Iterable[int]] = ..., takes_cost_rows: _Optional[bool] = ...) -> None: ...
+    price_reach: int
+    def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., interval: _Optional[_Union[_coupling_pb2.Interval, _Mapping]] = ..., round: _Optional[int] = ..., balanced: _Optional[bool] = ..., angle: _Optional[_Iterable[int]] = ..., price: _Optional[_Iterable[int]] = ..., tie_shadow_price: _Optional[_Iterable[int]] = ..., tie_violation_w: _Optional[_Iterable[int]] = ..., accepted_w: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., link_w: _Optional[_Iterable[int]] = ..., from_loss_price: _Optional[_Iterable[int]] = ..., to_loss_price: _Optional[_Iterable[int]] = ..., takes_cost_rows: _Optional[bool] = ..., price_reach: _Optional[int] = ...) -> None: ...
 
 class MemberCertificate(_message.Message):
     __slots__ = ("result_digest", "objective_exact", "gap_exact", "highest_price_micro_per_mwh", "export_w", "link_end_price", "members_root", "sum_flow_fine")
