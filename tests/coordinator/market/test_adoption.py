@@ -129,9 +129,9 @@ def changes_of_every_field(message: Any) -> Iterator[tuple[str, Callable[[Any], 
             for place, part in enumerate(value):
                 for label, change in changes_of_every_field(part):
                     yield f"{name} {place}: {label}", _within(name, place, change)
-        elif name == "shares":
+        elif name in ("shares", "dispatch_prices"):
             for label, change in changes_of_every_field(value):
-                yield f"shares: {label}", lambda m, change=change: change(m.shares)
+                yield f"{name}: {label}", lambda m, name=name, change=change: change(getattr(m, name))
         elif name == "responders":
             yield "responders: one more", lambda m: m.responders.add()
         elif name == "interval":
