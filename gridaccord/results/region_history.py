@@ -32,7 +32,13 @@ from coordinator.extensions.day_ahead.settling import reserve_charges
 from coordinator.extensions.day_ahead.uplift import with_transfers
 from coordinator.extensions.treasury.surplus import SURPLUS_EVENT, PaidOut
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
-from coordinator.interval.chain.region.books import EXCHANGED_EVENT, LOSS_REFUND_EVENT, OFFER_KEY, ROOM_EVENT
+from coordinator.interval.chain.region.books import (
+    EXCHANGED_EVENT,
+    LOSS_REFUND_EVENT,
+    OFFER_KEY,
+    ROOM_EVENT,
+    STANDING_EVENT,
+)
 from coordinator.interval.chain.region.charges import BILL, Reason
 from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.feeder_accounts import MISMATCH_EVENT
@@ -459,7 +465,7 @@ class RegionHistory:
         for event in (event for receipt in found.receipts for event in receipt.events):
             if event.kind == ESCROW_EVENT:
                 self._add_escrow_event(decode_escrow_event(event.payload))
-            elif event.kind == FITTED_EVENT:
+            elif event.kind in (STANDING_EVENT, FITTED_EVENT):
                 self._add_offers(Offers.decode(event.payload))
             elif event.kind == SHARES_EVENT:
                 shares = PlannedShares.decode(event.payload)

@@ -23,11 +23,12 @@ from coordinator.extensions.day_ahead.shares import note_shares
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.connections import resource_at_gate
-from coordinator.interval.statements.schedules import Curve, Offers
+from coordinator.interval.chain.region.offers import put_in_place
+from coordinator.interval.chain.region.silence import make_standing_offers
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.signed import read_statement
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.scheduling.bands import Band, bands, within
@@ -62,14 +63,10 @@ def fit_offers(context: Context) -> None:
     if region.is_suspended(gate):
         return
     offers = _with_owners(region, gate, held) if planned.priced else _within_plan(context, planned, gate, given)
-    fitted = []
-    for name, offer in offers:
-        if offer.curve != given.get(name):
-            region.records.put(OFFER_KEY + gate.encode() + name.encode(), offer.encode())
-            fitted.append((name, offer.curve))
-    per_event = 1 + len(fitted) // EVENTS_MAX
-    for first in range(0, len(fitted), per_event):
-        context.emit(FITTED_EVENT, Offers(gate, tuple(sorted(fitted[first : first + per_event]))).encode())
+    put_in_place(
+        region, gate, [(name, offer) for name, offer in offers if offer.curve != given.get(name)], FITTED_EVENT
+    )
+    make_standing_offers(context)
 
 
 def _with_owners(

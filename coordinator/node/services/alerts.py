@@ -305,14 +305,14 @@ def _of_shortage(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
 
 
 def _of_silent_loads(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
-    """Yield an alert if the last schedule lacks loads whose power probably flows on."""
+    """Yield an alert if loads have made no offer for the last schedule, although their power probably flows on."""
     # A silent feeder has an alert of its own.
     loads_w = {name: load_w for name, load_w in silent_loads_w(region).items() if not feeder_with_account(region, name)}
     if loads_w:
         names = sorted(loads_w, key=loads_w.__getitem__, reverse=True)
         problem = (
-            f"has no offer for {some_of(names)}, so its last schedule lacks about"
-            f" {sum(loads_w.values()) / 1000:,.1f} kW of demand; prices may be too low, and lines overloaded"
+            f"has no offer for {some_of(names)}, so it knows only their last demand of"
+            f" {sum(loads_w.values()) / 1000:,.1f} kW; prices may be off, and lines overloaded"
         )
         yield Kind.OFFERS, f"{problem}: ask the owners to check their gateways; a load that is off should offer 0 W"
 

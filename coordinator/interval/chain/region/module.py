@@ -102,6 +102,7 @@ from coordinator.interval.chain.region.meters import guard_device
 from coordinator.interval.chain.region.offers import on_offers
 from coordinator.interval.chain.region.resuming import RESUME, resume
 from coordinator.interval.chain.region.sheet_books import LINE_KEY
+from coordinator.interval.chain.region.silence import make_standing_offers
 from coordinator.interval.chain.region.sites import NEW_SITES, put_sites
 from coordinator.interval.chain.region.statements import on_statement
 from coordinator.interval.chain.region.sums_before_v10 import EXCHANGED_KEY, UNSETTLED_KEY
@@ -279,6 +280,7 @@ INTERVAL_REGION = Module(
         DEPARTURE: give_notice,
     },
     agreements={CONNECTION: connect},
+    end_of_block=make_standing_offers,
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
     dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, *_BETWEEN_REGIONS),

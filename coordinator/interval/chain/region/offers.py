@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from coordinator.interval.chain.region.books import (
     OFFER_KEY,
     OwnOffer,
@@ -16,7 +18,9 @@ from coordinator.interval.statements.schedules import (
     Offers,
     check_curve,
 )
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
@@ -63,3 +67,15 @@ def put_offers(books: RegionIntervals, signer: str, offers: Offers, lost_w: Powe
         books.records.put(
             OFFER_KEY + offers.interval.encode() + name.encode(), OwnOffer(resource.owner, curve, lost_w).encode()
         )
+
+
+def put_in_place(
+    books: RegionIntervals, gate: Interval, offers: Sequence[tuple[str, OwnOffer]], event: str, most: int = EVENTS_MAX
+) -> None:
+    """Store offers that the chain makes in place of their owners. Report them in at `most` so many events."""
+    for name, offer in offers:
+        books.records.put(OFFER_KEY + gate.encode() + name.encode(), offer.encode())
+    curves = [(name, offer.curve) for name, offer in offers]
+    per_event = 1 + len(curves) // most
+    for first in range(0, len(curves), per_event):
+        books.context.emit(event, Offers(gate, tuple(sorted(curves[first : first + per_event]))).encode())

@@ -50,6 +50,7 @@ from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
 from coordinator.interval.chain.region.connections import AT_GATE, resource_at_gate
 from coordinator.interval.chain.region.gates import check_open
 from coordinator.interval.chain.region.offers import put_offers
+from coordinator.interval.chain.region.silence import make_standing_offers
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.changes import SealingChange, changed
 from coordinator.interval.statements.moment import Moment
@@ -267,6 +268,7 @@ def _end_of_block(context: Context) -> None:
             for kind, amount in ((UNOPENED_EVENT, sum(penalties.values())), (COLLECTED_EVENT, collected)):
                 context.emit(kind, Paid(gate, min(amount, INT64_MAX)).encode())
         context.records.delete(_CLOSING)
+        make_standing_offers(context)
 
 
 def _is_missed(context: Context, closing: Closing) -> bool:

@@ -3,35 +3,76 @@
 A unit that has really failed offers 0 W. With a stepper, an operator decides that the offers are complete, so nobody
 counts as silent. Nor does a feeder that has left.
 
+A silent load gets a **standing offer** for its last scheduled withdrawal, as an operator would forecast it. A silent
+plant gets none, because it goes to its safe state, and the market must not count on it.
+
 Key             entry
 silent/<name>   LastOffer; kept until the resource offers again, at most as long as the schedule of that offer
+standing        the last gate whose standing offers are made
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.region.books import RegionIntervals
-from coordinator.interval.chain.region.feeder_books import has_left
+from coordinator.interval.chain.region.books import OFFER_KEY, STANDING_EVENT, OwnOffer, RegionIntervals
+from coordinator.interval.chain.region.demand import is_demand
+from coordinator.interval.chain.region.feeder_books import FEEDER_KIND, has_left
+from coordinator.interval.chain.region.gates import are_offers_final
+from coordinator.interval.chain.region.offers import put_in_place
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.suspension import SilentPower
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import Context
 
 _SILENT = b"silent/"
+_STANDING = b"standing"
 
 
 @dataclass(frozen=True, slots=True)
 class LastOffer(Record):
     """The injection that a resource last offered, and the withdrawal that it was then scheduled for."""
 
+    ADDED = 1
     interval: Interval
     power: SilentPower
+    stands_in: Interval | None = None
+    """The last interval in which the resource had a standing offer."""
+
+
+def make_standing_offers(context: Context) -> None:
+    """Offer for the silent loads, once the offers of a gate are final. A region without any offer is not coupled.
+
+    Each module that can complete the offers at the end of a block calls this, because validators then begin to clear.
+    """
+    books = RegionIntervals(context)
+    gate = books.gate
+    if gate is None or books.parameters.stepper or not books.applies(Rule.STANDING_OFFERS, gate):
+        return
+    if books.records.find(_STANDING, Interval) == gate or not are_offers_final(context.view, gate):
+        return
+    free_events = EVENTS_MAX - len(context.events)
+    if not (free_events and any(books.records.items(OFFER_KEY + gate.encode()))):
+        return
+    books.records.put(_STANDING, gate.encode())
+    offers = []
+    for name, last in _last_offers(books, gate).items():
+        resource = books.resource(name)
+        # A feeder clears its own market, which no offer of its parent could bind.
+        if resource is None or resource.kind == FEEDER_KIND or not is_demand(books, name):
+            continue
+        if (demand_w := min(last.power.demand_w, -resource.lowest_w)) > 0:
+            offers.append((name, OwnOffer(resource.owner, Curve(-demand_w, ()))))
+            books.records.put(_SILENT + name.encode(), replace(last, stands_in=gate).encode())
+    put_in_place(books, gate, offers, STANDING_EVENT, free_events)
 
 
 def silent_power(books: RegionIntervals, gate: Interval) -> SilentPower:
-    """Return the power of all silent resources at a gate that has no schedule yet."""
-    powers = [offer.power for offer in _last_offers(books, gate).values()]
+    """Return the power that the market lacks because resources are silent, at a gate that has no schedule yet."""
+    powers = [offer.power for offer in _last_offers(books, gate).values() if offer.stands_in != gate]
     return SilentPower(sum(power.supply_w for power in powers), sum(power.demand_w for power in powers))
 
 
@@ -62,11 +103,13 @@ def _last_offers(books: RegionIntervals, gate: Interval) -> dict[str, LastOffer]
     last = books.scheduled_topic
     if last is None or last.interval == gate or books.parameters.stepper:
         return {}
-    offers = {}
+    stored = ((key, LastOffer.decode(value)) for key, value in books.records.items(_SILENT))
+    offers = {key[len(_SILENT) :].decode(): offer for key, offer in stored if offer.stands_in == gate}
     for name in books.unoffered(gate):
         offer = books.records.find(_SILENT + name.encode(), LastOffer)
         position = books.position(last.interval, name)
-        if position is not None and (position.available_w or position.power_w):
+        is_own = offer is None or offer.stands_in is None
+        if is_own and position is not None and (position.available_w or position.power_w):
             offer = LastOffer(last.interval, SilentPower(position.available_w, max(0, -position.power_w)))
         if offer is not None and not books.is_settled(offer.interval) and not has_left(books, name):
             offers[name] = offer

@@ -109,7 +109,7 @@ def test_a_plant_keeps_its_price_if_its_only_buyer_is_off(tmp_path: Path) -> Non
 @pytest.mark.heavy
 def test_a_silent_load_gets_free_energy_only_from_an_offer_at_zero(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
-    valley.trade(0)
+    valley.trade(0, square=takes(0))
     valley.trade(1, square=None, engine=sells(100, 200))
     valley.trade(2, square=None, engine=sells(100, 0))
     assert [valley.schedule(number, "square") for number in (1, 2)] == [(0, 50), (0, 0)]

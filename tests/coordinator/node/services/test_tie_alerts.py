@@ -84,6 +84,6 @@ def test_a_region_names_a_load_without_an_offer_until_it_offers_again(tmp_path):
     assert missing() == [], "a silent plant goes to its safe state"
     valley.trade(2, 3, square=None, engine=sells(900, 90))
     (text,) = missing()
-    assert "no offer for square, so its last schedule lacks about 400.0 kW of demand" in text
+    assert "no offer for square, so it knows only their last demand of 400.0 kW" in text
     valley.trade(4, square=takes(0))
     assert missing() == []
