@@ -159,6 +159,11 @@ def with_splits(network: DcNetwork, stated: Container[str] = ()) -> DcNetwork:
     return replace(network, joint_outages=joints)
 
 
+def with_opened(network: DcNetwork, branches: IntArray) -> DcNetwork:
+    """Return a whole network without the branches at these positions. Further outages can then cut off a part."""
+    return with_splits(network.without_branches(branches)) if branches.size else network
+
+
 def splitting_joints(
     graph: Graph | DcNetwork,
     can_fail: BoolArray,

@@ -59,7 +59,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.contingencies import Security
 from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
 from topology.grid import offering_site
-from topology.lost_infeed import with_splits
+from topology.lost_infeed import with_opened
 from topology.units import RATIO_BITS, UNLIMITED_W, W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6
@@ -587,7 +587,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     closed = np.delete(np.arange(network.branch_count), opened)
     return Part(
         name="coupled regions",
-        network=with_splits(seen.without_branches(opened)) if opened.size else seen,
+        network=with_opened(seen, opened),
         buses=np.arange(network.bus_count),
         branches=closed,
         regions=regions,

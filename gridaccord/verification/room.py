@@ -24,7 +24,7 @@ from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.transfer_rules import sold_tie_flows_w
 from topology.dc import DcNetwork
 from topology.grid import TERMINAL, is_stated_loss, terminal_site
-from topology.lost_infeed import with_splits
+from topology.lost_infeed import with_opened
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
@@ -167,7 +167,7 @@ def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcom
     interval = ended.interval
     grid = record.at(ended, as_coupled=True).study.grid
     opened = grid.branches_of(ended.ties_out)
-    network = with_splits(grid.network.without_branches(opened)) if opened.size else grid.network
+    network = with_opened(grid.network, opened)
     in_service = np.delete(np.arange(grid.network.branch_count), opened)
     now, stated = (
         limits[limits.is_priced_room].on_lines(in_service)

@@ -20,7 +20,7 @@ from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import Roster
 from gridaccord.simulation.security.check import CheckedInterval, FinalDispatch, SecurityCheck
 from gridaccord.simulation.security.responders import ResponderRanges
-from topology.lost_infeed import with_splits
+from topology.lost_infeed import with_opened
 
 _NO_OFFER = Curve(0, ())
 
@@ -57,7 +57,7 @@ class RunSecurity:
         power_w = {row.resource: row.power_w for row in rows}
         sites = sites_of(then.regions)
         outcome = self._record.outcomes[interval]
-        network = with_splits(whole.network.without_branches(opened)) if opened.size else whole.network
+        network = with_opened(whole.network, opened)
         network, place_of_site, branches = with_terminals_last(network.with_shares(outcome.shares))
         dispatch = FinalDispatch(
             network=network,
