@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from fractions import Fraction
 from itertools import accumulate, pairwise
@@ -11,9 +11,11 @@ from itertools import accumulate, pairwise
 from coordinator.extensions.day_ahead.books import NAME, SidePayment
 from coordinator.extensions.day_ahead.history import PlannedDay
 from coordinator.extensions.day_ahead.uplift import carrier_prices, product_values
+from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
+from coordinator.market.offers import MarketRules
 from coordinator.scheduling.bands import begun
 from coordinator.scheduling.costs import shares_micro
 from coordinator.scheduling.model import State, Store, Unit, UnitPlan, Unused
@@ -22,6 +24,7 @@ from gridaccord.audit.run_ledgers import has_module
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.region_history import RegionHistory
+from gridaccord.verification.bill_rules import PRICES_PER_MICRO
 from gridaccord.verification.plans.unit_rules import (
     Powers,
     day_of_unit,
@@ -45,6 +48,7 @@ class DayAheadChecks:
         pairs = zip((*record.folder.regions, *record.folder.feeders), record.histories, strict=True)
         self._regions = [region for chain, region in pairs if has_module(chain, NAME)]
         self._is_finished = is_finished
+        self._rules = record.study.rules
         self._gaps = Counter[str]()
         self.commitments = Check("commitments", 0.0, "")
         self.limits = Check("unit_limits", RULES.tolerance_w, "W")
@@ -93,8 +97,10 @@ class DayAheadChecks:
         planned, intervals = day.planned, day.planned.intervals
         schedules = [region.schedules.get(interval) for interval in intervals]
         rows = [
-            {row.resource: row.power_w for row in one.schedule.rows} if one and one.has_dispatch else {}
-            for one in schedules
+            _before_curtailment_w(one.schedule.rows, region.offers[interval], self._rules)
+            if one and one.has_dispatch
+            else {}
+            for interval, one in zip(intervals, schedules, strict=True)
         ]
         if planned.priced:
             rows = [{one.name: one.power_w[at] for one in planned.priced.positions} for at in range(len(intervals))]
@@ -228,6 +234,19 @@ class DayAheadChecks:
             pairs = zip(due.get(key, (0, 0, 0)), made.get(key, (0, 0, 0)), strict=True)
             self.payments.add_deviation(max(abs(a - b) for a, b in pairs), first, region.name, key[1] or key[0])
         self.payments.add_deviation(abs(sum(line.amount for line in lines)), first, region.name, "sum of the day")
+
+
+def _before_curtailment_w(rows: Iterable[Scheduled], offers: Mapping[str, Curve], rules: MarketRules) -> dict[str, int]:
+    """Return the scheduled powers. A unit that the market curtails below the price floor counts with its lowest offer.
+
+    That is the last resort in a surplus, as shedding is in a shortage. The checks of the market prove that it was due.
+    """
+    floor = rules.price_floor_micro_per_mwh * PRICES_PER_MICRO
+    powers_w = {}
+    for row in rows:
+        least_w = offers[row.resource].fixed_w
+        powers_w[row.resource] = least_w if row.price < floor and 0 <= row.power_w < least_w else row.power_w
+    return powers_w
 
 
 def _store_excess_w(day: PlannedDay, store: Store, number: int, planned_w: int, scheduled_w: int) -> tuple[str, int]:

@@ -6,7 +6,9 @@ import pytest
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
 from tests.gridaccord.markets.support.textbook_cases import folder_of, market
+from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.support import gridaccord, pglib
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 
@@ -38,3 +40,15 @@ def test_a_unit_with_less_than_its_minimum_is_off_unless_it_is_not_committable(w
     assert np.allclose(result.dispatch[["coal", "roof"]], [[75, 5], [0, 3], [0, 0]])
     (coupled,) = gridaccord("couple", folder, way, "--json").json["scenarios"]
     assert [coupled["production_cost"], result.totals["production_cost"]] == pytest.approx([1500 + 157 * 70] * 2)
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::gridaccord.DiagnosticWarning")
+def test_a_run_is_verified_although_a_surplus_forces_a_unit_below_its_minimum(tmp_path):
+    """Coal must run with at least 60 MW, but only 40 MW find a taker. No market could avoid that surplus."""
+    frames = two_areas({"coal": ("north", 60, 100, 20)}, {"demand:south": [80, 40]}, rules={"coal": {"must_run": True}})
+    study = ga.Study(frames, commitment=True, organizations=1, devices={"meters": 8, "flexible_share": 0})
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert run.verified, [*map(str, run.verification.failures)]
+    assert run.dispatch["coal"].tolist() == pytest.approx([80, 40])
+    assert raised("below-minimum-power", run.diagnostics).subjects == ("coal",)
