@@ -10,7 +10,7 @@ from coordinator.market.offers import MarketRules
 from coordinator.scheduling.disclosure import RegionDay, disclose
 from coordinator.scheduling.model import Plan, Powers
 from coordinator.scheduling.outcome import Planned
-from coordinator.scheduling.pricing.borders import with_borders
+from coordinator.scheduling.pricing.borders import sold_islands, with_borders
 from coordinator.scheduling.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.scheduling.pricing.result import LossFlow, Priced, with_positions
 from coordinator.scheduling.pricing.sharing import Sharing
@@ -51,9 +51,9 @@ class Sale(NamedTuple):
         if known.has_losses:
             flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
             priced = replace(priced, loss_flows=tuple(flows))
+        is_before_v10 = any(disclosure.is_before_v10 for disclosure in disclosures)
+        shares = [] if is_before_v10 else [*_sold_shares(day, planned.plan, priced, known.latest)]
         if len(order) > 1:
-            is_before_v10 = any(disclosure.is_before_v10 for disclosure in disclosures)
-            shares = [] if is_before_v10 else [*_sold_shares(day, planned.plan, priced, known.latest)]
             priced = yield from with_borders(priced, shares, known, leader, checks)
         turn = replace(planned.turn, missing_w=max(planned.turn.missing_w, priced.terms.missing_reserve_w))
         losses = sold_losses(priced, known.latest) if known.has_losses else None
@@ -61,6 +61,7 @@ class Sale(NamedTuple):
             planned = planned._replace(loss_price_error_per_mwh=loss_price_error_per_mwh(priced, losses, known.latest))
         stated_w = _stated_losses_w(day.region, known.latest[: len(priced.terms.intervals)])
         sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses, stated_losses_w=stated_w)
+        sharing = replace(sharing, islands=sold_islands(priced, shares, known.latest))
         plan = with_positions(planned.plan, priced.positions)
         return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)
 

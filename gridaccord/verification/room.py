@@ -16,12 +16,14 @@ from coordinator.market.coupling.public import TIE
 from coordinator.market.coupling.session import outage_limits
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
 from coordinator.market.outages import with_factors_of_shares
+from coordinator.scheduling.pricing.result import Call
 from coordinator.scheduling.pricing.settlement import feeder_room_costs
 from coordinator.scheduling.pricing.sold_power import SoldPower
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.transfer_rules import sold_tie_flows_w
+from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import TERMINAL, is_stated_loss, terminal_site
 from topology.lost_infeed import with_opened
@@ -169,17 +171,19 @@ def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcom
     opened = grid.branches_of(ended.ties_out)
     network = with_opened(grid.network, opened)
     in_service = np.delete(np.arange(grid.network.branch_count), opened)
-    now, stated = (
-        limits[limits.is_priced_room].on_lines(in_service)
-        for limits in (outage_limits(grid.network, own) for own in (outcome, outcome.at_sold_shares))
-    )
-    present = {responder.terminal: responder.share for responder in record.outcomes[interval].shares.responders}
-    for terminal in (terminal for number in ended.excluded for terminal in grid.regions[number].network.terminals):
-        present.pop(terminal.id, None)
+    limits = outage_limits(grid.network, outcome.at_sold_shares)
+    stated = limits[limits.is_priced_room].on_lines(in_service)
+    present = {responder.terminal for responder in record.outcomes[interval].shares.responders}
+    present -= {terminal.id for number in ended.excluded for terminal in grid.regions[number].network.terminals}
     for plans in _sales(record, interval):
         shares: dict[str, int] = {}
+        sold_in: dict[str, int] = {}
         for number, planned in plans.items():
-            shares |= _sold_power(planned, interval).shares_at(grid.regions[number].network.terminals)
+            sold = _sold_power(planned, interval)
+            shares |= sold.shares_at(grid.regions[number].network.terminals)
+            sold_in |= {terminal: island for terminal, (island, _) in sold.islands}
+        excluded = {grid.regions[number].name for number in ended.excluded}
+        calls = [call for call in _calls(next(iter(plans.values())), interval) if call.region in excluded]
         own = {branch for number in plans for branch in grid.regions[number].network.branch_ids}
         others = {branch for region in grid.regions for branch in region.network.branch_ids} - own
         true = with_factors_of_shares(stated, network, shares)
@@ -187,13 +191,17 @@ def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcom
             if (terminal := network.branch_ids[line]) not in own or terminal not in present:
                 continue
             if stated.is_kept[row]:
-                sold_part = 0.0 if plans.keys().isdisjoint(ended.excluded) else _part(network, shares, terminal)
-                due_w = now.kept_w.item(row) * sold_part / _part(network, present, terminal)
+                per_share_w = (call.lost_w / call.left_shares for call in calls if call.island == sold_in.get(terminal))
+                due_w = shares.get(terminal, 0) * max(per_share_w, default=0.0)
                 is_right = abs(stated.kept_w.item(row) - due_w) <= _ROUNDING_W + 1e-6 * due_w
             else:
-                failing = (network.branch_ids[branch] for branch in stated.failing(row))
+                failing = [network.branch_ids[branch] for branch in stated.failing(row)]
                 is_sold = [branch not in others if len(plans) > 1 else branch in own for branch in failing]
-                due = np.multiply(true.factors_of(row), is_sold)
+                factors = np.array(true.factors_of(row), dtype=np.float64)
+                if terminal in sold_in and terminal in shares:
+                    factors = _in_sold_island(factors, network, shares, sold_in, terminal)
+                    factors *= all(sold_in.get(branch, sold_in[terminal]) == sold_in[terminal] for branch in failing)
+                due = np.multiply(factors, is_sold)
                 is_right = bool(np.allclose(stated.factors_of(row), due, rtol=0, atol=_FACTOR_MISS))
             if not is_right:
                 yield terminal.removesuffix(TERMINAL), "its sold room does not follow the day-ahead shares"
@@ -210,11 +218,24 @@ def _sales(record: RunRecord, interval: Interval) -> Iterator[dict[int, DayPlan]
             yield plans
 
 
-def _part(network: DcNetwork, shares: Mapping[str, int], terminal: str) -> float:
-    """Return a responder's part of all shares in its island."""
+def _calls(planned: DayPlan, interval: Interval) -> Sequence[Call]:
+    assert planned.priced is not None, "the day was sold"
+    borders = planned.priced.terms.borders
+    return borders[(interval.start_s - planned.day.start_s) // planned.priced.duration_s].calls if borders else ()
+
+
+def _in_sold_island(
+    factors: FloatArray, network: DcNetwork, shares: Mapping[str, int], sold_in: Mapping[str, int], terminal: str
+) -> FloatArray:
+    """Return a responder's factors if the shares of its sold island pick up, given those in its present island.
+
+    factor = share / left shares, so 1 / sold factor = 1 / present factor + further shares / share.
+    """
     island_of = dict(zip(network.bus_ids, network.components.tolist(), strict=True))
-    total = sum(share for bus, share in shares.items() if island_of[bus] == island_of[terminal])
-    return shares.get(terminal, 0) / (total or 1)
+    then = sum(share for bus, share in shares.items() if sold_in.get(bus) == sold_in[terminal])
+    now = sum(share for bus, share in shares.items() if island_of[bus] == island_of[terminal])
+    scale = 1 + np.abs(factors) / 2**FACTOR_BITS * (then - now) / shares[terminal]
+    return np.divide(factors, scale, out=np.zeros_like(factors), where=scale > 1e-6)
 
 
 def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[_Limit]:

@@ -91,6 +91,8 @@ def on_plan(context: Context, content: bytes) -> None:
         raise DecodeError("a plan has no `shares` before protocol version 10")
     if given.sharing and given.sharing.stated_losses_w and not Rule.PICKUP.applies(context.view):
         raise DecodeError("a plan has no `stated_losses_w` before protocol version 10")
+    if given.sharing and given.sharing.islands and not Rule.PICKUP.applies(context.view):
+        raise DecodeError("a plan has no `islands` before protocol version 10")
     if given.priced:
         check_fields(context.view, given.priced.terms)
     if _names_feeders(given) and not Rule.GROSS_DEMAND.applies(context.view):
@@ -203,6 +205,8 @@ def _check_content(region: RegionIntervals, given: DayPlan, heads: Mapping[str, 
         raise Rejected("bad_plan", "give the flows and losses of the positions for each interval")
     if given.sharing and any(len(lost_w) != assets.count for _, lost_w in given.sharing.stated_losses_w):
         raise Rejected("bad_plan", "give the stated losses of the feeders for each interval")
+    if given.sharing and any({len(one.numbers), len(one.shares)} != {assets.count} for one in given.sharing.islands):
+        raise Rejected("bad_plan", "give the islands of the sale for each interval")
     if given.sharing and sum(len(name.encode()) + 2 for name in given.sharing.regions) > _REGIONS_BYTES_MAX:
         raise Rejected("bad_plan", "it shares its charges with too many regions; name those that have planned it")
     check_shares(region, given)

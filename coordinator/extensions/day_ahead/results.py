@@ -45,7 +45,7 @@ def check_fields(view: View, terms: Terms) -> None:
         raise DecodeError("a day-ahead result has no `most_miss_w` before protocol version 10")
     if terms.has_rehearsed_losses and not Rule.REHEARSED_AWARDS.applies(view):
         raise DecodeError("a day-ahead result has no `has_rehearsed_losses` before protocol version 10")
-    if any(border.shares for border in terms.borders) and not Rule.PICKUP.applies(view):
+    if any(border.shares or border.calls for border in terms.borders) and not Rule.PICKUP.applies(view):
         raise DecodeError("a day-ahead result has no `shares` before protocol version 10")
 
 

@@ -12,7 +12,7 @@ from coordinator.market.coupling.congestion_rent import tie_shadow_prices
 from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.coupling.public import TIE, PublicNetwork
 from coordinator.market.coupling.region import SoldFlows
-from coordinator.market.coupling.rows.sold_room import NO_JOINT_SALE, JointSale
+from coordinator.market.coupling.rows.sold_room import NO_JOINT_SALE, JointSale, SoldCall
 from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import ANGLE_BITS, from_fixed
@@ -63,7 +63,8 @@ def sold_flows_of(sold: SoldPower, region: RegionGrid, ties: Interconnection) ->
     angle_at = dict(sold.angles)
     angle = integers(angle_at.get(network.bus_ids[bus], 0) for bus in region.boundary)
     boundary_rad = from_fixed(angle, ANGLE_BITS) if angle_at else None
-    return SoldFlows(injection_w, boundary_rad, dict(sold.stated_w), sold.shares_at(network.terminals))
+    shares = sold.shares_at(network.terminals)
+    return SoldFlows(injection_w, boundary_rad, dict(sold.stated_w), shares, dict(sold.islands))
 
 
 def joint_sale(sales: Sales | None, ties: Interconnection) -> JointSale:
@@ -76,6 +77,11 @@ def joint_sale(sales: Sales | None, ties: Interconnection) -> JointSale:
     return JointSale(
         frozenset(number for number, name in enumerate(ties.region_names) if name in names),
         tuple((places[0], share) for places, share in parts if places),
+        tuple(
+            SoldCall(ties.region_names.index(call.region), call.island, call.lost_w, call.left_shares)
+            for call in sales.flows.calls
+            if call.region in ties.region_names and call.left_shares
+        ),
     )
 
 

@@ -21,9 +21,11 @@ from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, FINE_BITS, P
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import injection_at_buses
 from coordinator.scheduling.pricing.blocks import TOLERANCE_W
-from coordinator.scheduling.pricing.result import Border, Cleared, Flows, Numbers, PartShares, Priced, Terms
+from coordinator.scheduling.pricing.result import Border, Call, Cleared, Flows, Numbers, PartShares, Priced, Terms
+from coordinator.scheduling.pricing.sharing import SoldIsland
 from coordinator.scheduling.rehearsal import KnownGrid, Rehearsed
 from coordinator.scheduling.rehearsal.coupling import site_position
+from coordinator.scheduling.rehearsal.pickups import own_losses
 from coordinator.scheduling.turn.reading import Checks, MessageError, blaming
 from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
@@ -51,10 +53,15 @@ class _Injections(Record):
 
 @dataclass(frozen=True, slots=True)
 class _Borders(Record):
-    """The angles, the flows on tie-lines, the worth and the room of each interval. All regions know their names."""
+    """The angles, the flows on tie-lines, the worth and the room of each interval. All regions know their names.
+
+    Only the first region states these `values`. Each region states its own `calls`, for each interval or for none.
+    """
 
     MAGIC = b"borders"
+    ADDED = 1
     values: tuple[tuple[Int128, ...], ...]
+    calls: tuple[tuple[Call, ...], ...] = ()
 
 
 def with_borders(
@@ -70,12 +77,89 @@ def with_borders(
         tuple(_own_injections_w(priced, known.latest)), in_parts if any(in_parts) else ()
     ).encode()
     borders = checks.run(_borders, terms, known, heard, checks.are_shared)
-    heard = yield _Borders(tuple(map(_values, borders))).encode() if priced.book.region == leader else b""
+    calls = tuple(_own_calls(priced, shares, borders, known.latest))
+    own = _Borders(tuple(map(_values, borders)) if priced.book.region == leader else (), calls if any(calls) else ())
+    heard = yield own.encode() if own.values or own.calls else b""
     with blaming(leader):
         stated = _Borders.decode(heard[leader]).values
     if len(stated) != len(borders) or not all(map(_is_close, stated, borders, terms.intervals)):
         raise MessageError(leader, "its flows between regions, or their worth, do not follow from the positions")
-    return replace(priced, terms=replace(terms, borders=tuple(map(_with_values, borders, stated))))
+    borders = tuple(map(_with_values, borders, stated))
+    for region in filter(heard.get, terms.regions):
+        borders = _with_calls(borders, region, heard[region])
+    return replace(priced, terms=replace(terms, borders=borders))
+
+
+def sold_islands(
+    priced: Priced, shares: Sequence[Mapping[str, int]], intervals: Sequence[Rehearsed]
+) -> tuple[SoldIsland, ...]:
+    """Return the islands of a region's terminals. `shares` is as in `with_borders`."""
+    parts = [border.shares for border in priced.terms.borders] or [*map(_in_parts, shares, intervals)]
+    if not any(parts):
+        return ()
+    by_terminal = defaultdict[str, list[tuple[int, int]]](lambda: [(0, 0)] * len(parts))
+    for number, (own, rehearsed) in enumerate(zip(parts, intervals, strict=False)):
+        totals = _shares_by_island(own, rehearsed)
+        island_at = dict(zip(rehearsed.grid.network.bus_ids, rehearsed.island_of_bus.tolist(), strict=True))
+        for terminal in rehearsed.grid.network.terminals:
+            if (island := island_at.get(terminal.id)) is not None:
+                by_terminal[terminal.id][number] = island, totals[island]
+    alike = grouped((tuple(islands), terminal) for terminal, islands in by_terminal.items())
+    return tuple(
+        SoldIsland(tuple(terminals), tuple(island for island, _ in islands), tuple(total for _, total in islands))
+        for islands, terminals in alike.items()
+    )
+
+
+def _shares_by_island(parts: PartShares, rehearsed: Rehearsed) -> Counter[int]:
+    public = rehearsed.public
+    totals = Counter[int]()
+    for buses, share in parts:
+        totals[public.impedance.component.item(public.interconnection.boundary_ids.index(buses[0]))] += share
+    return totals
+
+
+def _own_calls(
+    priced: Priced, shares: Sequence[Mapping[str, int]], borders: Sequence[Border], intervals: Sequence[Rehearsed]
+) -> Iterator[tuple[Call, ...]]:
+    """Yield the region's calls in each interval. Its links do not count, because they are idle while it is excluded."""
+    losses: dict[int, list[tuple[int, FloatArray]]] = {}
+    for number, (own_shares, border, rehearsed) in enumerate(zip(shares, borders, intervals, strict=False)):
+        if not border.shares:
+            yield ()
+            continue
+        network = rehearsed.grid.network
+        if id(rehearsed.grid) not in losses:
+            losses[id(rehearsed.grid)] = own_losses(rehearsed)
+        place_of = site_position(rehearsed.grid)
+        site_w = np.zeros(len(network.site_ids))
+        for position in (position for position in priced.positions if position.power_w[number]):
+            site_w[place_of[position.site]] += position.power_w[number]
+        at_buses = np.array([own_shares.get(bus, 0) for bus in network.bus_ids], dtype=np.float64)
+        totals = _shares_by_island(border.shares, rehearsed)
+        outages = [
+            (island, round(lost @ site_w), totals[island] - round(lost[: len(at_buses)] @ at_buses))
+            for island, lost in losses[id(rehearsed.grid)]
+        ]
+        for line in network.stated_lines.values():
+            island = rehearsed.island_of_bus.item(network.from_bus.item(line))
+            outages.append((island, int(network.shift_flow_w.item(line)), totals[island]))
+        calls = (Call(priced.book.region, *outage) for outage in outages if min(outage[1:]) > 0)
+        by_island = grouped((call.island, call) for call in calls)
+        yield tuple(max(own, key=lambda call: call.lost_w / call.left_shares) for own in by_island.values())
+
+
+def _with_calls(borders: tuple[Border, ...], region: str, message: bytes) -> tuple[Border, ...]:
+    """Add the calls of a region. Only that region knows if they are true. Raises MessageError."""
+    with blaming(region):
+        calls = _Borders.decode(message).calls or ((),) * len(borders)
+    is_own = all(call.region == region and call.left_shares for own in calls for call in own)
+    fits = len(calls) == len(borders) and all(
+        len(own) <= len(border.shares) for own, border in zip(calls, borders, strict=True)
+    )
+    if not (is_own and fits):
+        raise MessageError(region, "it must state at most one call of its own for each interval and island")
+    return tuple(replace(border, calls=border.calls + own) for border, own in zip(borders, calls, strict=True))
 
 
 def _values(border: Border) -> tuple[int, ...]:

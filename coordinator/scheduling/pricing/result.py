@@ -127,6 +127,16 @@ class Cleared(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Call(Record):
+    """The outage in a region that asks the most of each share in an island. It leaves `left_shares` to pick up."""
+
+    region: str
+    island: Uint32
+    lost_w: Height
+    left_shares: Height
+
+
+@dataclass(frozen=True, slots=True)
 class Border(Record):
     """What the positions of an interval cause between regions. Each entry has the id of its bus, line or region.
 
@@ -134,15 +144,17 @@ class Border(Record):
     day-ahead prices, in W times micro-units per MWh. It leaves each region the rent of its own lines.
     `room` is what the regions receive besides, because responders keep room for the outages of other regions.
     `shares` are those with which that room was sold. They still count if their region is excluded.
+    Then `calls` say what was sold for its outages.
     """
 
-    ADDED = 2
+    ADDED = 3
     angles: tuple[tuple[str, Int64], ...]
     tie_flows_w: tuple[tuple[str, Int64], ...]
     link_flows_w: tuple[tuple[str, Int64], ...]
     worth: tuple[tuple[str, Int128], ...]
     room: tuple[tuple[str, Int128], ...] = ()
     shares: PartShares = ()
+    calls: tuple[Call, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from coordinator.ledger.formats.codec import Height, Int64, Int128, Record
+from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.scheduling.bands import bands
 from coordinator.scheduling.costs import day_cost_micro
@@ -53,13 +53,22 @@ class SoldLosses(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class SoldIsland(Record):
+    """The island in which some terminals were sold: its number and the sum of all its shares, in each interval."""
+
+    terminals: tuple[str, ...]
+    numbers: tuple[Uint32, ...]
+    shares: tuple[Height, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Sharing(Record):
     """The `regions` that have planned together, and the sum of their `planned_uplift_micro`.
 
     `reserve_sites` has the region's sites in the area of each reserve. All sites pay for a reserve without an entry.
     """
 
-    ADDED = 2
+    ADDED = 3
     regions: tuple[str, ...] = ()
     uplift_micro: Int128 = 0
     reserve_sites: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -70,6 +79,8 @@ class Sharing(Record):
     """The region's bidding feeders that have planned units in or below them, each with their planned uplift."""
     stated_losses_w: tuple[tuple[str, Powers], ...] = ()
     """With day-ahead prices: the losses in the region's bidding feeders for which room was sold, by their terminal."""
+    islands: tuple[SoldIsland, ...] = ()
+    """With day-ahead prices and responders. The sold room stays that of these islands, even if the grid changes."""
 
 
 def planned_uplift_micro(assets: Assets, plan: Plan, priced: Priced | None = None, lowest_price: int = 0) -> list[int]:

@@ -43,7 +43,7 @@ class SoldPower(Record):
     `angles` are those of the `Border`. `room_rents` has what the room above each position has earned, in W times
     micro-units per MWh. `stated_w` has the losses in bidding feeders, as the plan has secured them.
     `feeder_room` has the `feeder_room_costs` of these. `awarded` has each terminal that could pick up, with the share
-    that the plan has awarded it, or 0.
+    that the plan has awarded it, or 0. `islands` has the number and the shares of each terminal's `SoldIsland`.
     """
 
     site_w: _ByName
@@ -54,6 +54,7 @@ class SoldPower(Record):
     stated_w: _ByName = ()
     feeder_room: tuple[tuple[str, Int128], ...] = ()
     awarded: _ByName = ()
+    islands: tuple[tuple[str, tuple[Int64, Int64]], ...] = ()
 
     @staticmethod
     def of(
@@ -81,8 +82,14 @@ class SoldPower(Record):
                 ranges_w[position.site] = bid.output(number).min_w, bid.output(number).max_w
         able = (site for site, (least_w, most_w) in ranges_w.items() if site in site_w and least_w < most_w)
         awarded = tuple((site, shares.get(site, 0)) for site in able)
+        islands = tuple(
+            (terminal, (island.numbers[number], island.shares[number]))
+            for island in (sharing.islands if sharing else ())
+            for terminal in island.terminals
+        )
+        rents = tuple(room_rents.items())
         return SoldPower(
-            tuple(site_w.items()), link_w, highest_w, angles, tuple(room_rents.items()), stated_w, feeder_room, awarded
+            tuple(site_w.items()), link_w, highest_w, angles, rents, stated_w, feeder_room, awarded, islands
         )
 
     def shares_at(self, terminals: Iterable[Terminal]) -> dict[str, int]:

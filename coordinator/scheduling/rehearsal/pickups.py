@@ -66,6 +66,11 @@ def disclosed_pickups(
     return tuple(pickups) if any(pickup.responders or pickup.losses for pickup in pickups) else ()
 
 
+def own_losses(rehearsed: Rehearsed) -> list[tuple[int, FloatArray]]:
+    """Return the island of each outage inside a region, and what that island loses for each W at each site."""
+    return [(outage.island, outage.at_sites) for outage in _lost_sites(rehearsed) if not outage.public_name]
+
+
 def _lost_sites(rehearsed: Rehearsed) -> Iterator[_Outage]:
     """Yield each outage once for each island from which it takes power."""
     network = rehearsed.public.with_splits(rehearsed.grid)

@@ -427,7 +427,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages", "sold_shares", "rehearsed")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages", "sold_shares", "sold_islands", "rehearsed")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -444,6 +444,7 @@ class IntervalVote(_message.Message):
     SOLD_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     LAST_OUTAGES_FIELD_NUMBER: _ClassVar[int]
     SOLD_SHARES_FIELD_NUMBER: _ClassVar[int]
+    SOLD_ISLANDS_FIELD_NUMBER: _ClassVar[int]
     REHEARSED_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
@@ -461,8 +462,19 @@ class IntervalVote(_message.Message):
     sold_flow_w: _containers.RepeatedScalarFieldContainer[int]
     last_outages: LastOutages
     sold_shares: Shares
+    sold_islands: _containers.RepeatedCompositeFieldContainer[SoldIsland]
     rehearsed: Rehearsed
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ..., sold_shares: _Optional[_Union[Shares, _Mapping]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ..., sold_shares: _Optional[_Union[Shares, _Mapping]] = ..., sold_islands: _Optional[_Iterable[_Union[SoldIsland, _Mapping]]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+
+class SoldIsland(_message.Message):
+    __slots__ = ("flowgate", "number", "shares")
+    FLOWGATE_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    SHARES_FIELD_NUMBER: _ClassVar[int]
+    flowgate: int
+    number: int
+    shares: int
+    def __init__(self, flowgate: _Optional[int] = ..., number: _Optional[int] = ..., shares: _Optional[int] = ...) -> None: ...
 
 class LastOutages(_message.Message):
     __slots__ = ("line_owner", "line", "fall_w", "rise_w", "reach_w", "call_w")

@@ -62,6 +62,52 @@ def test_a_responder_earns_the_room_that_it_takes_over_from_an_excluded_region(t
     assert paid_for_room(run) == pytest.approx(due, abs=0.1)
 
 
+THREE_AREAS = ["line,north,middle", "cable,middle,south"]
+
+
+def test_the_share_of_an_excluded_unit_has_sold_no_room_for_its_own_loss(tmp_path):
+    """Coal has a share like hydro and oil. Hydro has sold 348 MW, and room for half of coal's 200 MW, not a third."""
+    grid = tables(
+        ["north,hills,0", "middle,plain,348", "south,coast,200"],
+        THREE_AREAS,
+        ["hydro,north,0,450,1", "gas,middle,0,400,0", "coal,south,0,200,1", "oil,south,0,900,1"],
+    )
+    silent = {"kind": "silent", "region": "coast", "interval": 1}
+    run = verified_run(tmp_path, grid, security="unit-coal", faults=[silent])
+    assert run.dispatch["hydro"].iloc[1] == pytest.approx(250, abs=0.01)
+    assert paid_for_room(run) == pytest.approx(30 * (450 - 348 - 100), abs=0.1)
+
+
+@pytest.mark.heavy
+def test_the_room_for_an_excluded_unit_was_sold_for_its_position_in_that_hour(tmp_path):
+    """Hydro keeps room for the 200 MW that coal made last. But it has sold room only for half of coal's 120 MW."""
+    grid = tables(
+        ["north,hills,0", "middle,plain,348", "south,coast,200"],
+        THREE_AREAS,
+        ["hydro,north,0,450,1", "gas,middle,0,400,0", "coal,south,0,200,0", "oil,south,0,900,1"],
+    )
+    grid["series"] = "time,available:coal,demand:south\n2030-01-01T00:00Z,200,200\n2030-01-01T01:00Z,120,120"
+    silent = {"kind": "silent", "region": "coast", "interval": 1}
+    run = verified_run(tmp_path, grid, security="unit-coal", faults=[silent])
+    assert run.dispatch["hydro"].iloc[1] == pytest.approx(250, abs=0.01)
+    assert paid_for_room(run) == pytest.approx(30 * (450 - 348 - 60), abs=0.1)
+
+
+@pytest.mark.heavy(keep=["coast"])
+@pytest.mark.parametrize("area", ["coast", "plain"])
+def test_a_responder_earns_the_room_that_it_takes_over_after_the_grid_splits(tmp_path, area):
+    """Hydro has sold 348 MW, and room for half of coal. The cable to oil then fails, in or between the regions."""
+    grid = tables(
+        ["north,hills,0", "middle,plain,548", f"south,{area},0"],
+        THREE_AREAS,
+        ["hydro,north,0,450,1", "gas,middle,0,400,0", "coal,middle,0,200,0", "oil,south,0,900,1"],
+    )
+    outage = {"kind": "line_outage", "region": "plain", "line": "cable", "interval": 1}
+    run = verified_run(tmp_path, grid, security="unit-coal", faults=[outage])
+    assert run.dispatch["hydro"].tolist() == pytest.approx([348, 250], abs=0.01)
+    assert paid_for_room(run) == pytest.approx(30 * (450 - 348 - 100), abs=0.1)
+
+
 def use_plans(monkeypatch, make):
     for module in ("prepare", "daily_plans"):
         monkeypatch.setattr(f"gridaccord.runs.{module}.plans_on_chains", make)
