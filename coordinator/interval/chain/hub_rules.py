@@ -35,6 +35,7 @@ _MARKS = (
     _Mark(Rule.ANCHORS, b"anchors", {"has_anchors": False}),
     _CURVED_LOSSES,
     _Mark(Rule.CURVED_GROUPS, b"curved_groups", {"has_curved_groups": False}),
+    _Mark(Rule.WATCHED_GROUPS, b"watched_groups", {"watches_excluded_groups": False}),
     _Mark(Rule.LEFTOVERS, b"leftovers", {"allows_leftovers": False}),
     _Mark(Rule.RENEWED_FACTORS, b"renewed_factors", {}),
     _KEPT_EXCHANGE,

@@ -372,6 +372,12 @@ class GroupHub:
     def _exchanges(self, certificates: Sequence[bytes]) -> list[Exchange]:
         return [Exchange(*pair) for pair in zip(self._results, certificates, strict=True)]
 
+    def on_lines_of(self, member: int) -> tuple[IntArray, IntArray]:
+        """Return the shadow price and the violation of each line that a member has made a flowgate."""
+        message = tree_pb2.MemberResult.FromString(self._results[member])
+        lines = slice(len(self.network.member_zones[member]) + len(self._shared_gates), len(self._lasting_of[member]))
+        return integers(message.shadow_price)[lines], integers(message.violation_w)[lines]
+
     def own_gates(self) -> list[tuple[ActiveFlowgate, int]]:
         """Return the flowgates of the last round that belong to tie-lines or to regions, with their shadow prices."""
         pairs = zip(self.gates, self.shadow_price.tolist(), strict=False)

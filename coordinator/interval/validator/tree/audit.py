@@ -53,7 +53,7 @@ def _received(agreed: Agreed) -> int:
 class WholeAgreement:
     """The agreement of all regions. `excluded` has their numbers in the grid, also for the regions of excluded groups.
 
-    Nobody has enforced the limits of the tie-lines inside an excluded group. `unwatched_ties` has their names.
+    `unwatched_ties` names the tie-lines inside groups without an agreement, unless a hub above has kept their limits.
     `curves` has the numbers of the regions that sent a curve. `outcome` lacks their flowgates.
     """
 
@@ -100,25 +100,48 @@ def joined(
     check_fit(tree, of_hubs, tree.groups.keys() - unseen)
     hubs = [of_hubs[name].hub for name in tree.groups if name in of_hubs]
     outcome = whole_outcome(whole, hubs, _link_end_prices(tree, proof))
+    watched = set[int]()
+    for name, one in of_hubs.items():
+        for place in one.excluded if one.hub.rules.watches_excluded_groups else ():
+            ties = tree.limits_from_outside(tree.groups[name][place])[0]
+            outcome = _with_tie_limits(tree, outcome, ties, *one.hub.on_lines_of(place))
+            watched.update(ties)
     inside = [group for member in left_out for group in reversed([*tree.within(member)])]
-    for network in (tree.networks[group] for group in inside):
+    for group in inside:
+        network = tree.networks[group]
         pull = network.angle_rows(network.public.sum_flowgates).T @ from_fixed(outcome.sum_price, PRICE_BITS)
+        ties, rows = tree.inner_limits(group)
+        pull += rows.T @ from_fixed(outcome.tie_shadow_price[integers(ties)], PRICE_BITS)
         for values, source, bits in (
             (outcome.boundary_angle, np.zeros(network.size), ANGLE_BITS),
             (outcome.boundary_price, np.asarray(pull), PRICE_BITS),
         ):
             values[network.buses] = network.interior.values(values[network.outline.boundary], source, bits)
     amounts = {one.region: one.total for one in settle(tree.public, outcome, duration_s).transfers} | amounts
+    inner_ties = (tie for one in map(tree.networks.__getitem__, inside) for tie in one.ties[one.inner_ties].tolist())
     return WholeAgreement(
         replace(
             of_hubs[hubs[-1].name].agreed, regions=tuple(Transfer(name, amounts[name]) for name in whole.region_names)
         ),
         outcome,
         regions_in(tree, left_out),
-        tuple(
-            whole.tie_names[tie] for one in map(tree.networks.__getitem__, inside) for tie in one.ties[one.inner_ties]
-        ),
+        tuple(whole.tie_names[tie] for tie in inner_ties if tie not in watched),
         regions_in(tree, (name for hub in hubs for name in hub.curves)),
+    )
+
+
+def _with_tie_limits(
+    tree: PublicTree, outcome: PublicOutcome, ties: list[int], shadow_price: IntArray, violation_w: IntArray
+) -> PublicOutcome:
+    """Return the outcome in which these tie-lines are flowgates."""
+    of_ties = np.stack([outcome.tie_shadow_price, outcome.tie_violation_w])
+    of_ties[:, integers(ties)] = shadow_price, violation_w
+    return replace(
+        outcome,
+        tie_shadow_price=of_ties[0],
+        tie_violation_w=of_ties[1],
+        flowgates=(*outcome.flowgates, *map(tree.public.tie_flowgate, ties)),
+        shadow_price=np.append(outcome.shadow_price, shadow_price),
     )
 
 

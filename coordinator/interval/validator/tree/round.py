@@ -70,7 +70,9 @@ class Round:
         self._transcript, self._books, self._beacon = transcript, books, beacon
         self._network, self._chains = known.tree.networks[known.name], books.chains()
         self._interval = message_interval(running.interval)
-        self._stand_ins = [StandIn(self._network, member, known.tree.asset) for member in range(len(self._chains))]
+        self._stand_ins = [
+            StandIn(known.tree, known.name, member, self.known.rules) for member in range(len(self._chains))
+        ]
 
     def blame(self, error: Exception) -> Blamed | None:
         """Return the exclusion of the member that caused an error, or None if no member did."""

@@ -11,6 +11,8 @@ from coordinator.interval.statements.decisions import Agreed, Blamed, Committed,
 from coordinator.interval.statements.groups import Accepted, Results, Submitted, decode_member_message
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.market.central import solve_central
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
 from coordinator.market.tree.layout import TOP
 from protos.gridaccord.v1 import tree_pb2
 from tests.coordinator.interval.tree.support import TreeNet
@@ -21,10 +23,10 @@ pytestmark = pytest.mark.slow
 
 
 def check_without(net, whole, names):
-    """Check the optimum of the ring in which these regions have no offers, no demand, no limits and no links."""
+    """Check the optimum of the ring in which these regions have no offers, no demand, no links and no own limits."""
     market, region_of = ring(), dict(zip(ring().network.bus_ids, ring().region_of_bus, strict=True))
     lines = [(int(one.from_bus), int(one.to_bus), 0.1) for one in market.grid.branches]
-    limits = {line: mw for line, mw, ends in ((0, 90, "A"), (5, 5, "EF")) if not {*ends} <= {*names}}
+    limits = {5: 5} | ({} if "A" in names else {0: 90})
     rest = small_market(
         lines,
         "ABCDEFGA",
@@ -76,10 +78,26 @@ def test_the_regions_of_a_stopped_group_clear_alone_and_return():
     net.stopped = {"group 2"}
     whole = net.run()
     check_without(net, whole, "DEF")
-    assert whole.unwatched_ties == ("tie-L4", "tie-L5")
     net.stopped = set()
     net.until(lambda: net.alone() == {*"DEF"})
     check_optimal(net.run(), ring())
+    assert net.all_money() == 0
+
+
+@pytest.mark.heavy(keep=["nested"])
+@pytest.mark.parametrize("members", [["B", "C", "E"], [["B", "C"], "E"]], ids=["flat", "nested"])
+def test_the_trade_through_a_stopped_group_keeps_the_limit_of_a_tie_line_inside_it(members):
+    """A supplies D through B, C and E. Only 30 MW pass from B to C, so D makes 20 MW at 50, and the rent is 30 * 30."""
+    lines = [(bus, bus + 1, 0.1) for bus in range(4)]
+    offers = [generator("coal", 0, (100 * MW, 20)), generator("gas", 4, (100 * MW, 50))]
+    market = small_market(lines, "ABCED", offers, {4: 50 * MW}, limits_mw={1: 30})
+    net = TreeNet(market, ["A", "D", members])
+    net.stopped = {"group 3"}
+    whole = net.run()
+    assert whole.agreed.objective_micro_per_h == (30 * 20 + 20 * 50) * MICRO
+    assert (whole.outcome.tie_shadow_price / (MICRO << PRICE_BITS)).tolist() == pytest.approx([0, -30, 0, 0])
+    paid = {transfer.name: transfer.amount / MICRO for transfer in whole.agreed.regions}
+    assert paid == pytest.approx({"A": 600, "B": 450, "C": 450, "E": 0, "D": -1500}, abs=1e-4)
     assert net.all_money() == 0
 
 
