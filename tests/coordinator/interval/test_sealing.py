@@ -14,7 +14,7 @@ from coordinator.interval.chain.region.sealing import (
     counted_offers,
 )
 from coordinator.interval.chain.region_records import Mandate
-from coordinator.interval.statements.schedules import Curve, Offers
+from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers, with_salt
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine import view
@@ -23,7 +23,17 @@ from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
-from tests.coordinator.interval.test_interval_region import FIRST, LOAD, SECOND, UNIT, books, region, state
+from tests.coordinator.interval.test_interval_region import (
+    FIRST,
+    LOAD,
+    PRICE,
+    SECOND,
+    UNIT,
+    books,
+    offer,
+    region,
+    state,
+)
 from tests.coordinator.ledger.support import MILLION, TIME_MS
 
 PENALTY, OPENING_S = 7 * MILLION, 5
@@ -227,3 +237,18 @@ def test_readers_of_the_chain_ignore_an_offer_for_the_resource_of_another_owner(
     assert seal(chain, "bob", both) == state(chain, Topic(FIRST, Step.GATE), b"") == submit(chain, "bob", both) == ""
     read = counted_offers(both.encode(), chain.blocks[-1].applied.receipts[0])
     assert dict(read.curves) == books(chain).offers(FIRST) == {"load": LOAD}
+
+
+def test_a_load_whose_offer_stays_sealed_has_its_standing_offer_as_soon_as_the_offers_are_final() -> None:
+    chain = sealing_region(stepper="")
+    assert offer(chain, "alice", FIRST, unit=UNIT) == offer(chain, "bob", FIRST, load=LOAD) == ""
+    assert chain.block((SEAL, SealedOffers(SECOND, (bytes(32),)).encode()), signer="bob") == [""]
+    assert offer(chain, "alice", SECOND, unit=UNIT) == ""
+    rows = (Scheduled("load", -8 * MILLION, PRICE), Scheduled("unit", 8 * MILLION, PRICE))
+    assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    assert state(chain, Topic(FIRST, Step.SCHEDULE, 0, 1), Schedule(0, rows).encode()) == ""
+    assert state(chain, Topic(SECOND, Step.GATE), b"") == ""
+    while not are_offers_final(chain.state.view, SECOND):
+        assert books(chain).offers(SECOND) == {"unit": UNIT}
+        chain.block()
+    assert books(chain).offers(SECOND) == {"load": LOAD, "unit": UNIT}
