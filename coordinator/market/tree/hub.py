@@ -331,7 +331,7 @@ class GroupHub:
         return np.asarray(pool.factors @ site_w + pool.fixed_w)
 
     def _divide(
-        self, result: Result, *, balanced: bool, price_reach: int, takes_costs: bool | None = None
+        self, result: Result, *, balanced: bool, price_reach: int = 0, takes_costs: bool | None = None
     ) -> list[bytes]:
         """Return the result of each member. `result.accepted_w` has an entry for each step of the pool.
 

@@ -223,7 +223,8 @@ def test_real_time_pays_for_the_room_of_a_share_that_has_grown(tmp_path, changes
 def test_the_report_names_sold_room_that_follows_other_shares(tmp_path, monkeypatch):
     def halve_the_share_of_oil(agent, sold):
         shares = {terminal: share // 2 if "oil" in terminal else share for terminal, share in sold.shares.items()}
-        use_sale(agent, sold._replace(shares=shares))
+        islands = {terminal: (number, total * 3 // 4) for terminal, (number, total) in sold.islands.items()}
+        use_sale(agent, sold._replace(shares=shares, islands=islands))
 
     use_sale = RegionAgent.use_sale
     monkeypatch.setattr(RegionAgent, "use_sale", halve_the_share_of_oil)
