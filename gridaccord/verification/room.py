@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -200,7 +201,10 @@ def _false_shares(record: RunRecord, ended: EndedInterval, outcome: PublicOutcom
                 factors = np.array(true.factors_of(row), dtype=np.float64)
                 if terminal in sold_in and terminal in shares:
                     factors = _in_sold_island(factors, network, shares, sold_in, terminal)
-                    factors *= all(sold_in.get(branch, sold_in[terminal]) == sold_in[terminal] for branch in failing)
+                    factors *= all(
+                        sold_in.get(branch, sold_in[terminal]) == sold_in[terminal]
+                        for branch in compress(failing, factors)
+                    )
                 due = np.multiply(factors, is_sold)
                 is_right = bool(np.allclose(stated.factors_of(row), due, rtol=0, atol=_FACTOR_MISS))
             if not is_right:

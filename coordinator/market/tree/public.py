@@ -73,9 +73,9 @@ class PublicTree:
 
     def limits_from_outside(self, name: str) -> tuple[list[int], FloatArray]:
         """Return a member's `inner_limits`, with their rows by the angles at its own boundary. A region has none."""
-        ties, rows = self.inner_limits(name) if name in self.groups else ([], None)
-        if not ties:
+        if name not in self.groups:
             return [], np.zeros((0, len(self.outlines[name].boundary)))
+        ties, rows = self.inner_limits(name)
         return ties, self.networks[name].reduction.rows_by_boundary_angle(sp.csc_matrix(rows))
 
     def within(self, name: str) -> Iterator[str]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -124,7 +125,9 @@ def _sold_factors(rows: ActiveRows, infeed: InfeedRow, sale: _Sale, islands: Map
             present += share
     left_fine = left << FINE_BITS
     if (island := islands.get(infeed.gates[0])) is not None:
-        if any(islands.get(gate, island).number != island.number for gate in infeed.gates[1:]):
+        # The far end of a link takes no power from this island.
+        losing = compress(infeed.gates[1:], infeed.lost)
+        if any(islands.get(gate, island).number != island.number for gate in losing):
             return [0] * len(failing)
         # The shares that a split has parted from the responder have sold their part all the same.
         left_fine += ((island.shares - present) << FINE_BITS) - sale.stated.island_fine[infeed.island]

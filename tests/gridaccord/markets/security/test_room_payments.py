@@ -98,7 +98,7 @@ def settled_in_two_stages(tmp_path, tables, outage="unit-coal"):
     return result.profits.iloc[0][["hydro", "coal"]].tolist()
 
 
-@pytest.mark.heavy(keep=["two regions"])
+@pytest.mark.heavy(keep=["two regions", "link"])
 @pytest.mark.parametrize("case", ["one region", "two regions", "link"])
 def test_real_time_pays_for_room_that_gets_scarce_only_then(tmp_path, case):
     """A day ahead, hydro sells 100 MW at 30, and room for coal's 200 MW at 0. Then demand rises, and coal has 150 MW.
