@@ -330,7 +330,9 @@ class GroupHub:
         np.add.at(site_w, pool.link_site, integers(end.sign for end in self.network.public.link_ends) * result.link_w)
         return np.asarray(pool.factors @ site_w + pool.fixed_w)
 
-    def _divide(self, result: Result, *, balanced: bool, takes_costs: bool | None = None) -> list[bytes]:
+    def _divide(
+        self, result: Result, *, balanced: bool, price_reach: int = 0, takes_costs: bool | None = None
+    ) -> list[bytes]:
         """Return the result of each member. `result.accepted_w` has an entry for each step of the pool.
 
         `takes_costs` says whether the hubs above take rows with a cost. The top hub gives None. A group passes it on
@@ -362,11 +364,19 @@ class GroupHub:
             link_w = result.link_w[network.member_link_ends[member]]
             own = Result.of(angle[seen], price[seen], by_tie[:, ties], accepted_w, by_gate[:, gates], link_w)
             about = self._scopes[member], self._interval, self._round
-            self._results.append(own.encode(*about, balanced=balanced, takes_costs=takes_costs))
+            self._results.append(
+                own.encode(*about, balanced=balanced, takes_costs=takes_costs, price_reach=price_reach)
+            )
         return self._results
 
     def _exchanges(self, certificates: Sequence[bytes]) -> list[Exchange]:
         return [Exchange(*pair) for pair in zip(self._results, certificates, strict=True)]
+
+    def on_lines_of(self, member: int) -> tuple[IntArray, IntArray]:
+        """Return the shadow price and the violation of each line that a member has made a flowgate."""
+        message = tree_pb2.MemberResult.FromString(self._results[member])
+        lines = slice(len(self.network.member_zones[member]) + len(self._shared_gates), len(self._lasting_of[member]))
+        return integers(message.shadow_price)[lines], integers(message.violation_w)[lines]
 
     def own_gates(self) -> list[tuple[ActiveFlowgate, int]]:
         """Return the flowgates of the last round that belong to tie-lines or to regions, with their shadow prices."""

@@ -317,7 +317,7 @@ class CouplingResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalResult, _Mapping]]] = ...) -> None: ...
 
 class IntervalResult(_message.Message):
-    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves", "shares")
+    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves", "shares", "dispatch_prices")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
@@ -332,6 +332,7 @@ class IntervalResult(_message.Message):
     IMBALANCE_W_FIELD_NUMBER: _ClassVar[int]
     MOVES_FIELD_NUMBER: _ClassVar[int]
     SHARES_FIELD_NUMBER: _ClassVar[int]
+    DISPATCH_PRICES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     energy_price: _containers.RepeatedScalarFieldContainer[int]
@@ -346,7 +347,18 @@ class IntervalResult(_message.Message):
     imbalance_w: _containers.RepeatedScalarFieldContainer[int]
     moves: _containers.RepeatedCompositeFieldContainer[Moves]
     shares: Shares
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ...) -> None: ...
+    dispatch_prices: DispatchPrices
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ..., shares: _Optional[_Union[Shares, _Mapping]] = ..., dispatch_prices: _Optional[_Union[DispatchPrices, _Mapping]] = ...) -> None: ...
+
+class DispatchPrices(_message.Message):
+    __slots__ = ("energy_price", "priced_flowgate", "shadow_price")
+    ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
+    PRICED_FLOWGATE_FIELD_NUMBER: _ClassVar[int]
+    SHADOW_PRICE_FIELD_NUMBER: _ClassVar[int]
+    energy_price: _containers.RepeatedScalarFieldContainer[int]
+    priced_flowgate: _containers.RepeatedScalarFieldContainer[int]
+    shadow_price: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Moves(_message.Message):
     __slots__ = ("column", "move_fine")
@@ -415,7 +427,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages", "sold_shares", "rehearsed")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows", "call_w", "sold_flow_w", "last_outages", "sold_shares", "sold_islands", "rehearsed")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -432,6 +444,7 @@ class IntervalVote(_message.Message):
     SOLD_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     LAST_OUTAGES_FIELD_NUMBER: _ClassVar[int]
     SOLD_SHARES_FIELD_NUMBER: _ClassVar[int]
+    SOLD_ISLANDS_FIELD_NUMBER: _ClassVar[int]
     REHEARSED_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
@@ -449,8 +462,19 @@ class IntervalVote(_message.Message):
     sold_flow_w: _containers.RepeatedScalarFieldContainer[int]
     last_outages: LastOutages
     sold_shares: Shares
+    sold_islands: _containers.RepeatedCompositeFieldContainer[SoldIsland]
     rehearsed: Rehearsed
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ..., sold_shares: _Optional[_Union[Shares, _Mapping]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ..., call_w: _Optional[_Iterable[int]] = ..., sold_flow_w: _Optional[_Iterable[int]] = ..., last_outages: _Optional[_Union[LastOutages, _Mapping]] = ..., sold_shares: _Optional[_Union[Shares, _Mapping]] = ..., sold_islands: _Optional[_Iterable[_Union[SoldIsland, _Mapping]]] = ..., rehearsed: _Optional[_Union[Rehearsed, _Mapping]] = ...) -> None: ...
+
+class SoldIsland(_message.Message):
+    __slots__ = ("flowgate", "number", "shares")
+    FLOWGATE_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    SHARES_FIELD_NUMBER: _ClassVar[int]
+    flowgate: int
+    number: int
+    shares: int
+    def __init__(self, flowgate: _Optional[int] = ..., number: _Optional[int] = ..., shares: _Optional[int] = ...) -> None: ...
 
 class LastOutages(_message.Message):
     __slots__ = ("line_owner", "line", "fall_w", "rise_w", "reach_w", "call_w")
