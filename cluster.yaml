@@ -1,5 +1,5 @@
 # A Ray cluster of machines that are there: `ray up cluster.yaml`, then `ray job submit`.
-# docs/guides/several-machines.md explains it.
+# docs/guides/clusters.md explains it.
 # Replace the addresses (192.0.2.0/24 is for examples) and the user. All machines are one trust domain.
 
 cluster_name: gridaccord

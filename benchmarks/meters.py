@@ -1,7 +1,7 @@
 """How many slow meters does the comparison with feeder meters find, and how many honest ones does it accuse?
 
 Each bus has 60 households with demands of their own. Their meters have the errors of class 1, the feeder meter those of
-class 0.5. The cables lose 0.5 to 4 % of the energy, by an AC power flow. `docs/explanation/measurements.md` has the
+class 0.5. The cables lose 0.5 to 4 % of the energy, by an AC power flow. `docs/measurements.md` has the
 results.
 """
 

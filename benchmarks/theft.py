@@ -2,7 +2,7 @@
 
 The 3,000 devices of the example grid run for 14 days, without chains. Their true energy comes from AC power flows of
 the grid and of each feeder. All meters have the errors of their class.
-`docs/explanation/measurements.md` has the results.
+`docs/measurements.md` has the results.
 """
 
 from __future__ import annotations

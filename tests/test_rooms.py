@@ -89,7 +89,7 @@ def test_folders_share_a_name_only_if_they_share_its_meaning() -> None:
 
 
 def test_the_picture_of_the_source_has_the_folders_in_their_order() -> None:
-    page = (ROOT / "docs/explanation/architecture.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/how-it-works.md").read_text(encoding="utf-8")
     drawn = re.findall(r"^ +(\w+/)", page.partition("## The source")[2], re.MULTILINE)
     core, extensions, products = (
         [entry for entry in entries(package) if entry.endswith("/")]

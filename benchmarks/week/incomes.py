@@ -1,4 +1,4 @@
-"""Calculates each owner's income from meters and prices, by the rules of docs/explanation/settlement.md.
+"""Calculates each owner's income from meters and prices, by the rules of docs/model/settlement.md.
 
 The ledgers give the prices, the day-ahead positions and awards, the offered power, and the regions that were coupled.
 They also give the energy of a gap in the readings, penalties and uplift. If a region has lost an interval with its

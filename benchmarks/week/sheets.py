@@ -1,4 +1,4 @@
-"""Settles an interval between the regions, by the rules of docs/explanation/settlement.md.
+"""Settles an interval between the regions, by the rules of docs/model/settlement.md.
 
 The hub's ledger gives the agreement. Only the line from the coast to the town is ever full, and it has no meters.
 """

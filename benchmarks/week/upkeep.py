@@ -1,4 +1,4 @@
-"""The calendar of docs/guides/upkeep.md, with the days on which the simulated operators perform each row."""
+"""The calendar of docs/guides/operate.md, with the days on which the simulated operators perform each row."""
 
 from __future__ import annotations
 

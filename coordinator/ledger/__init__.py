@@ -1,6 +1,6 @@
 """The ledger: executes the blocks that consensus has ordered, stores them, and proves their results.
 
-docs/explanation/ledger.md explains it.
+docs/model/trust.md explains it.
 
 errors         the ledger's errors
 formats/       encodings and hash trees: transactions, blocks, receipts, records

@@ -38,7 +38,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.units import W_PER_MW
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs/explanation/offer-to-payment.md"
+PAGE = ROOT / "docs/how-it-works.md"
 DIAGRAM = ROOT / "docs/offer-to-payment.svg"
 TABLES = ("payment-offer", "payment-coupling", "payment-transfer", "payment-bill", "payment-accounts")
 _UNIT = "unit-steam"

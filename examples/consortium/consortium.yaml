@@ -1,7 +1,7 @@
 # Five organizations and two regions that trade electricity. Replace names, addresses and the grid, then run:
 #   gridaccord init examples/consortium/consortium.yaml -o northern
 # For real money, name each organization's `approvers`, as docs/guides/founding.md shows. All five validate each chain.
-# A chain with one validator needs a mirror: docs/guides/mirror.md.
+# A chain with one validator needs a mirror: docs/guides/operate.md.
 name: northern
 organizations:
   - {name: alpha, address: "127.0.0.1:7101", metrics: "127.0.0.1:7201", approvers: none, retain_days: 400}

@@ -1,5 +1,5 @@
 # A city burns gas, and a coast has wind. Two equal days stand for a year. All data is synthetic.
-# docs/guides/sizing.md works out the best sizes.
+# docs/guides/investments.md works out the best sizes.
 name: Coast and city
 case: grid
 devices: {flexible_share: 0}

@@ -1,5 +1,5 @@
 # How do finality and messages depend on the number of validators, the delay between them, and a faulty one?
-# docs/guides/experiments.md explains these twelve runs.
+# docs/guides/clusters.md explains these twelve runs.
 name: Validators, delay and a fault
 scenario: day.yaml
 chains: true

@@ -1,5 +1,5 @@
 # A winter week with six devices that choose the hours in which they withdraw or inject energy.
-# docs/guides/flexibility.md explains them.
+# docs/guides/units.md explains them.
 # The devices end emptier than they begin, so the cost of a single day is an estimate.
 name: Devices that plan ahead
 case: ../strategies/grid

@@ -3,7 +3,7 @@
     python verify.py PROOF [--checkpoint FILE] [--chain-id HEX]
 
 PROOF is a proof file, the page of an invoice, or a file *.jsonl with a proof on each line. It prints the proven
-sentences, or an error with exit code 1. The page docs/reference/proof-format.md specifies every byte.
+sentences, or an error with exit code 1. The page spec/proof.md specifies every byte.
 """
 
 import argparse

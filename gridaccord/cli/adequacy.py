@@ -31,7 +31,7 @@ def adequacy(
     samples: Annotated[int, typer.Option(min=2, help="How many times the period is drawn.")] = 100,
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the draws. Default: the scenario's, or 0.")] = None,
     weather: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="A YAML file of weather years; see docs/guides/adequacy.md.")
+        Path | None, typer.Option(metavar="FILE", help="A YAML file of weather years; see docs/guides/investments.md.")
     ] = None,
     no_screen: Annotated[
         bool, typer.Option("--no-screen", help="Clear every interval. This is slower, and gives the same result.")

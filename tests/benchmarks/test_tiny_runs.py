@@ -186,7 +186,7 @@ def test_each_benchmark_has_a_tiny_run():
 
 
 def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
-    pages = ("docs/explanation/measurements.md", "benchmarks/README.md")
+    pages = ("docs/measurements.md", "benchmarks/README.md")
     page = "\n".join((ROOT / name).read_text(encoding="utf-8") for name in pages)
     shown = options_by_benchmark(re.findall(r"(?:`|-m )benchmarks\.(\w[^`#\n]*)", page))
     tried = options_by_benchmark(run.command for run in RUNS)

@@ -36,7 +36,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 _WITH_READMES = ("actors", "coordinator", "examples", "gridaccord", "tests", "topology")
 _READMES = [file for folder in _WITH_READMES for file in (ROOT / folder).rglob("README.md")]
-_FILES = [*DOCS.rglob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+_FILES = [*DOCS.rglob("*.md"), *(ROOT / "spec").glob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
 PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
 WALKS = [

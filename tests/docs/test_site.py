@@ -22,6 +22,7 @@ CODE = (
     "gridaccord",
     "gridaccord_base",
     "protos",
+    "spec",
     "tests",
     "tools",
     "topology",
@@ -118,7 +119,7 @@ def test_links_lead_somewhere_in_a_checkout(page: Path) -> None:
 
 
 def test_the_glossary_has_the_words_of_the_field() -> None:
-    text = " ".join(prose(DOCS / "reference" / "glossary.md").split())
+    text = " ".join(prose(DOCS / "glossary.md").split())
     assert [word for word in FIELD_WORDS if not re.search(rf"\b{word}\b", text)] == []
 
 

@@ -1,7 +1,7 @@
 """The tables of `clear` and `couple` for one interval, read from the outcome that a study records.
 
 A row is a dictionary by column, in MW, money per MWh and the ids of the case. The JSON object, the CSV files and the
-screen all show these rows. docs/reference/output.md explains the columns and their signs.
+screen all show these rows. docs/reference/results.md explains the columns and their signs.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The results of `clear`, `couple` and `validate` as one JSON object for programs.
 
-docs/reference/output.md explains names, units and signs.
+docs/reference/results.md explains names, units and signs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Writes results to a folder of CSV files and a manifest. docs/reference/output.md describes the columns."""
+"""Writes results to a folder of CSV files and a manifest. docs/reference/results.md describes the columns."""
 
 from __future__ import annotations
 

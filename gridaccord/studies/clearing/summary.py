@@ -31,7 +31,7 @@ def commitment_note(relaxed_minimum: bool) -> str:
 
 
 class Summary:
-    """The totals of the results so far. docs/reference/output.md explains the keys of its `document`."""
+    """The totals of the results so far. docs/reference/results.md explains the keys of its `document`."""
 
     def __init__(self, units: Sequence[Resource], bytes_setup: int, relaxed_minimum: bool) -> None:
         self._unit_of = {unit.id: unit for unit in units}

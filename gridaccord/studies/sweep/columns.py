@@ -1,4 +1,4 @@
-"""The columns of a sweep's table, with units and meanings. docs/reference/tables.md shows them too."""
+"""The columns of a sweep's table, with units and meanings. docs/reference/results.md shows them too."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from tests.gridaccord.retail.invoices.support import assert_books_add_up, books_
 from tests.gridaccord.support import ROOT, gridaccord, rows
 from tests.support.diagnostics import raised
 
-PAGE = (ROOT / "docs/reference/tariff-formulas.md").read_text("utf-8")
+PAGE = (ROOT / "docs/reference/formulas.md").read_text("utf-8")
 AMOUNTS = re.findall(r"^\| `(\w+)` \| ([\d.]+) \| ([\d.]+) \|", PAGE, re.M)
 METER = """start,end,import kWh,export kWh
 2025-02-01T00:00Z,2025-02-01T01:00Z,10,0

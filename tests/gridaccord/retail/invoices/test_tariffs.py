@@ -99,7 +99,7 @@ def test_rates_follow_the_calendar(tmp_path, home, more, total):
 @slow
 def test_the_tariff_in_the_manual(tmp_path):
     write_folder(tmp_path, "")
-    manual = (ROOT / "docs/reference/invoices.md").read_text("utf-8")
+    manual = (ROOT / "docs/reference/billing.md").read_text("utf-8")
     (tmp_path / "tariffs.yaml").write_text(re.findall("```yaml\n(currency.*?)```", manual, re.DOTALL)[0])
     (tmp_path / "prices.csv").write_text(table("price", lambda at: 0.1))
     # Energy, the meter, 10 free days, and 21 working days by day and by night.
