@@ -52,11 +52,13 @@ BEYOND_CI = {
         coordinator/node/network/test_interface coordinator/node/network/test_refusals
         coordinator/node/readings/test_kills coordinator/node/test_real_processes
         coordinator/extensions/treasury/test_live coordinator/extensions/treasury/test_approvers_live
-        docs/test_walks examples/test_consortium examples/test_daily_plans examples/test_founding examples/test_gateway
+        docs/test_walks examples/test_consortium examples/test_trade examples/test_founding examples/test_gateway
         gridaccord/retail/invoices/test_live gridaccord/retail/meter_imports/test_live_node
         gridaccord/member/gateway/test_live_bidding gridaccord/runs/test_interruptions
         gridaccord/runs/test_ready gridaccord/web/test_consent gridaccord/web/test_pages test_other_machines
-        gridaccord/backup/test_safe_keys examples/test_county
+        gridaccord/backup/test_safe_keys examples/test_county examples/test_devices examples/test_money
+        examples/test_members examples/test_operate examples/test_practice examples/test_neighbours
+        examples/test_unattended
     """,
     "Ray": """
         actors/cluster/test_ray_cluster actors/cluster/test_shared_disk actors/cluster/test_warming_up

@@ -14,6 +14,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,9 +25,7 @@ from tests.docs.pages import blocks
 
 _ONE_WALK = ("docs/tutorial", "docs/guides/compare-variants", "docs/guides/python")
 """These pages use each other's files."""
-_LIVE = re.compile(
-    r"gridaccord (serve|web|openadr|simulate-faults) |^until |market/consortium|unattended", re.MULTILINE
-)
+_LIVE = re.compile(r"gridaccord (serve|openadr|simulate-faults) |^until |market/consortium|unattended", re.MULTILINE)
 _WITH_RAY_OR_DOWNLOAD = re.compile(r"^python \S*(learn_on_ray|convert)\.py.*\n", re.MULTILINE)
 _CASE_SUFFIXES = (".m", ".raw", ".nc", ".h5", ".json", ".zip", ".xiidm")
 _WITHIN_S = 600
@@ -69,11 +68,12 @@ def is_scenario(path: Path) -> bool:
 
 
 def walks_of(tree: Path) -> Iterator[Walk]:
-    """Yield the guides and the pages of examples that need no running node."""
+    """Yield the guides and the pages of examples that need no running node, each up to its web server."""
     files = sorted([*tree.glob("docs/guides/*.md"), *tree.glob("examples/*/README.md")])
     pages = [file.relative_to(tree).with_suffix("").as_posix() for file in files]
     for walked in (_ONE_WALK, *((page,) for page in pages if page not in _ONE_WALK)):
         steps = [block for page in walked for block in blocks(page, tree / f"{page}.md") if block.file or block.runs]
+        steps = [*takewhile(lambda step: "gridaccord web " not in step.text, steps)]
         commands = "".join(step.text for step in steps if step.runs)
         if commands and not _LIVE.search(commands):
             script = "".join(step.text if step.runs else _writing(step.file, step.text) for step in steps)

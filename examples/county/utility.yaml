@@ -1,4 +1,4 @@
-# A market of two regions, with an interval every 30 seconds. The guide docs/guides/founding.md starts it.
+# A market of two regions, with an interval every 30 seconds. README.md starts it.
 name: county
 organizations:
   - {name: alpha, address: "127.0.0.1:7141", parties: "127.0.0.1:7151", approvers: none, retain_days: forever}

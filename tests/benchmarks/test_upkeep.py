@@ -15,43 +15,37 @@ from tests.support.shortcuts import shortcuts
 
 NO_UPKEEP = {
     "is done once, before the market runs": {
-        "consortium": "create-it",
+        "devices": "run-on-another-machine",
         "founding": "make-keys agree-on-terms prepare-your-part name-your-approvers start-your-node make-a-mirror"
         " connect-your-devices run-it-for-real",
-        "gateway": "run-on-another-machine",
-        "market-interval": "set-up-the-market",
-        "meters": "let-a-gateway-sign-a-batch-once",
-        "mirror": "make-the-mirror",
-        "operate": "run-as-a-service",
+        "members": "keep-signing-keys-in-a-token give-the-gateway-a-key-that-cannot-pay use-your-companys-authority"
+        " encrypt-backups",
+        "money": "require-two-people-for-large-payments",
+        "operate": "run-as-a-service keep-a-mirror",
     },
     "describes, and has no steps": {
-        "consortium": "know-which-changes-are-refused",
-        "founding": "know-what-one-validator-risks",
-        "gateway": "read-meters-over-mqtt pass-on-export-and-import-limits know-what-happens-after-a-failure",
-        "meters": "name-the-meters",
-        "mirror": "what-waits-for-the-mirror check-that-it-could-take-over",
+        "devices": "name-the-meters pass-on-export-and-import-limits know-what-happens-after-a-failure",
+        "founding": "know-what-one-validator-risks practise-without-the-clock",
+        "members": "protect-the-keys",
+        "money": "what-one-key-can-still-do what-needs-approval",
+        "operate": "what-waits-for-the-mirror recover-a-node keep-the-calendar-of-upkeep",
     },
+    "is done by the node itself": {"operate": "forget-old-blocks"},
     "is the market's business, and changes its results": {
-        "founding": "read-your-bill",
-        "market-interval": "offer close-the-gate read-and-verify-the-bills",
-        "meters": "import-a-file send-readings-from-your-own-program",
-        "new-terms": "let-a-region-join",
-        "pay": "pay prove-an-account-or-a-payment pay-between-regions",
+        "devices": "import-a-file send-prices-with-openadr send-readings-from-your-own-program",
+        "founding": "read-your-bill let-a-community-join take-part-without-a-node",
+        "members": "let-a-region-join",
+        "money": "pay prove-an-account agree-on-a-contract sell-and-claim-certificates-of-origin",
+        "trade": "trade-an-hour verify-a-bill plan-a-day prepare-the-forecast plan-by-the-clock"
+        " start-stop-or-hold-a-unit when-a-plan-fails",
     },
-    "follows a disaster that has stopped a chain": {
-        "mirror": "go-on-without-the-mirror promote-the-mirror if-the-old-machine-returns",
-        "operate": "recover",
-        "pay": "thaw-a-frozen-region settle-stray-money",
-        "recover": "go-on-from-the-backups answer-the-commands-messages recover-a-region-with-one-validator"
-        " recover-a-hub-that-has-lost-its-blocks finish-what-you-have-begun",
-    },
-    "serves the common authority of `init`": {"operate": "extend-the-certificate-authority"},
-    "needs an earlier release, as in tests/releases": {
-        "upgrade": "consortia runs-sweeps-and-invoices corrected-results migrate-a-consortium-of-format-2 programs",
+    "follows a disaster that has stopped a chain, or its large payments": {
+        "money": "thaw-a-frozen-region settle-stray-money replace-an-approvers-lost-key",
+        "operate": "recover-a-chain recover-a-region-with-one-validator promote-the-mirror",
     },
 }
 """The sections of the operator's guides that have no row in the calendar, by reason and guide."""
-ROWS = rows("guides/upkeep", "Task")
+ROWS = rows("guides/operate", "Task")
 TASKS = [re.match(r"\[(.*?)\]", row[0])[1] for row in ROWS]
 
 
@@ -63,9 +57,10 @@ def test_the_operators_have_the_calendar_of_the_manual():
 def test_each_section_of_a_guide_has_a_row_or_a_reason(guide):
     headings = re.findall(r"^##+ (.*)", prose(DOCS / "guides" / f"{guide}.md"), re.MULTILINE)
     sections = {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
-    in_calendar = {anchor for row in ROWS for anchor in re.findall(rf"\({guide}\.md#([\w-]+)\)", " ".join(row))}
+    links = " ".join(cell for row in ROWS for cell in row).replace("(#", "(operate.md#")
+    in_calendar = set(re.findall(rf"\({guide}\.md#([\w-]+)\)", links))
     judged = {anchor for guides in NO_UPKEEP.values() for anchor in guides.get(guide, "").split()}
-    assert sections - in_calendar == judged, "link the section from a row of upkeep.md, or add it to NO_UPKEEP"
+    assert sections - in_calendar == judged, "link the section from a row of the calendar, or add it to NO_UPKEEP"
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""The guide in which a community joins a running utility gives the right amounts."""
+"""The example in which a community joins a running utility gives the right amounts."""
 
 import json
 
@@ -8,7 +8,7 @@ from tests.docs.pages import walk
 from tests.examples.support import proves
 from tests.gridaccord.support import gridaccord
 
-WALK = ["guides/community"]
+WALK = ["examples/county/README"]
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""The run with contracts, which the guide about customers serves, pays what the comments of its scenario say."""
+"""The run with contracts, whose pages the README of `five_buses` serves, pays what the comments of its scenario say."""
 
 from __future__ import annotations
 
@@ -13,12 +13,7 @@ from tests.gridaccord.test_report import in_a_browser
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/customers"]
-ANNOUNCED = {
-    "this permission was revoked": "error: this permission was revoked",
-    "this link is no longer valid": "error: this link is no longer valid",
-    "C2 still owes 18.29 EUR": "warning: C2 still owes 18.29 EUR",
-}
+WALK = ["examples/five_buses/README"]
 
 
 @proves("five_buses/contracts.yaml")

@@ -1,4 +1,4 @@
-"""The guide from nothing to a paid bill gives the right amounts, with few commands and three files of each member."""
+"""The guide to the founding gives the right amounts, with few commands and three files of each member."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.gridaccord.support import gridaccord
 from tests.support.installed import Installed
 
 GUIDE = "guides/founding"
-WALK = [GUIDE, "guides/new-terms", "guides/recover"]
+WALK = [GUIDE]
 OF_GATEWAYS = {"meter not read|no reading came from|offers (not opened|refused)|refused the offers": "may miss a gate"}
 POWERS_MW = {
     "alpha": {"load-lake": -80, "load-mill": -120, "unit-steam": 280, "unit-turbine": 0},
@@ -27,7 +27,7 @@ POWERS_MW = {
 
 @pytest.fixture(scope="module")
 def walked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, installed: Installed) -> Path:
-    """Follow the pages. The last destroys disks, so warnings of the nodes are no surprise."""
+    """Follow the guide. The nodes raise alerts until offers arrive, so only the gateways' logs are judged."""
     folder = tmp_path_factory.mktemp("reader")
     walk(WALK, folder, installed, rewrite=request.config.getoption("--rewrite"))
     return folder

@@ -13,6 +13,11 @@ from tests.examples.support import EXAMPLES, proves, text_of
 pytestmark = pytest.mark.slow
 
 WALK = ["guides/invoices"]
+ANNOUNCED = {
+    "this permission was revoked": "error: this permission was revoked",
+    "this link is no longer valid": "error: this link is no longer valid",
+    "C2 still owes 18.29 EUR": "warning: C2 still owes 18.29 EUR",
+}
 METERS = {"C1": "M1", "C2": "M2", "C2b": "M2", "C3": "M3", "C4": "M4", "C5": "M5"}
 NEIGHBOURS = ["M1", "M2", "M3", "M4"]
 
@@ -50,7 +55,7 @@ def test_each_invoice_has_the_total_that_follows_by_hand(walked: Path) -> None:
 
 @proves("street/sales")
 def test_the_guides_debit_follows_from_the_meter_files() -> None:
-    """`tests/docs/test_walks.py` compares the same lines with the output of the commands."""
+    """The walk compares the same lines with the output of the commands."""
     hours = pd.concat({house: hourly_kwh(f"M{house}").loc["2025-06"] for house in range(1, 6)}, axis=1).swaplevel(
         axis=1
     )
@@ -73,19 +78,19 @@ def test_the_guides_debit_follows_from_the_meter_files() -> None:
         charges = lines_cents([sale[2:] for sale in sales if sale[1] == house], taken_kwh, 22) + round(8 * taken_kwh)
         credits = lines_cents([sale[2:] for sale in sales if sale[0] == house], hours.given[house].sum(), 6)
         totals_eur.append((round(1.2 * charges) - credits) / 100)
-    guide = text_of("guides/neighbours")
+    guide = text_of(*WALK).partition("## Let neighbours trade")[2]
     assert [*map(float, re.findall(r" C\d(?: [\d.]+){3} ([\d.]+)", guide))] == totals_eur
     assert f"debits-0001.xml: {sum(totals_eur):.2f} EUR" in guide
 
 
 @proves("street/neighbours")
-def test_the_guide_shows_the_totals_of_the_neighbours_that_follow_by_hand() -> None:
-    """`tests/docs/test_walks.py` compares the same lines with the output of live nodes."""
+def test_the_readme_shows_the_totals_of_the_neighbours_that_follow_by_hand() -> None:
+    """`test_neighbours.py` compares the same lines with the output of live nodes."""
     seller, buyer = (hourly_kwh(meter).loc["2025-06"] for meter in ("M4", "M5"))
     traded_kwh = seller.given.clip(upper=buyer.taken)["2025-06-23 15:00":].sum()
     expected_eur = {
         "C4": 1.2 * 0.30 * seller.taken.sum() - 0.06 * (seller.given.sum() - traded_kwh) - 0.15 * traded_kwh,
         "C5": 1.2 * (0.30 * (buyer.taken.sum() - traded_kwh) + (0.15 + 0.08) * traded_kwh),
     }
-    shown = re.findall(r" (C[45])(?: [\d.]+){3} ([\d.]+)", text_of("guides/parties"))
+    shown = re.findall(r" (C[45])(?: [\d.]+){3} ([\d.]+)", text_of("examples/street/README"))
     assert {customer: float(total) for customer, total in shown} == pytest.approx(expected_eur, abs=0.01)

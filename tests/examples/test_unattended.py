@@ -1,6 +1,6 @@
 """The example `unattended` keeps the promises of its README. Its own files run here on a simulated clock.
 
-`tests/docs` runs the README's commands with real processes.
+One test also runs the README's commands with real processes.
 """
 
 import asyncio
@@ -27,10 +27,14 @@ from gridaccord.audit.run_ledgers import LEDGER, read_ledger
 from gridaccord_base.settings import read_settings
 from tests.docs.pages import PAGES
 from tests.examples.support import proves
+from tests.gridaccord.support import gridaccord
 from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
 
+WALK = ["examples/unattended/README"]
+ANNOUNCED = {r"\.log: |ALERT|estimated": "You then stop a node"}
+"""Real nodes can miss further deadlines, so only the simulated ones must raise exactly the announced alerts."""
 README = " ".join(PAGES["examples/unattended/README"].read_text(encoding="utf-8").split())
 OPENS_S = int(datetime(2031, 1, 7, 11, 58, 23, tzinfo=UTC).timestamp())
 """No multiple of 30 s, and the first day crosses the hour."""
@@ -174,3 +178,9 @@ def test_the_readme_announces_every_alert_and_warning(example):
     assert min(event["time"] for event in warnings) >= OPENS_S + STOPPED_S
     for name in kinds | {event["kind"] if event["event"] == "alert" else event["event"] for event in warnings}:
         assert f"`{name}`" in README
+
+
+@pytest.mark.processes
+def test_real_nodes_bill_the_plant_for_the_suspension(walked):
+    rows = json.loads(gridaccord("bills", walked / "utilities/nodes/upland", "--last", "1000", "--json").out)
+    assert any(row["suspended"] and row["paid"] > 0 for row in rows if row["resource"] == "unit-hydro")

@@ -72,7 +72,7 @@ class Union(ExitStack):
     def found(self, uris):
         for block in blocks("guides/founding"):
             if name := re.match(r"# (\w+\.yaml)\n", block.text):
-                Path(name[1]).write_text(block.text.replace("examples/", f"{ROOT}/examples/"))
+                Path(name[1]).write_text(block.text.replace("grids/", f"{ROOT}/examples/consortium/grids/"))
         for port, name in enumerate(MEMBERS, FIRST_PORT):
             options = ["--metrics", f"127.0.0.1:{port + 10}", *(["--pkcs11", uris[name]] if name in uris else [])]
             do("member", "keys", name, "--address", f"127.0.0.1:{port}", *options)

@@ -25,7 +25,7 @@ from tests.gridaccord.member.gateway.mqtt_broker import broker, publish
 from tests.gridaccord.member.gateway.test_adapters import soon
 from tests.support.programs import needs, program
 
-(MAKERS,) = (block.text for block in blocks("guides/gateway") if "withdrawn.tasmota" in block.text)
+(MAKERS,) = (block.text for block in blocks("examples/gateway/README") if "withdrawn.tasmota" in block.text)
 MANUAL = yaml.safe_load(MAKERS)["devices"]["load-town"]["meters"]
 TASMOTA = '{"Time":"2026-03-01T10:00:07","ENERGY":{"Total":1.005,"Today":0.2,"Power":31}}'
 
