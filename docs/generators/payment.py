@@ -266,7 +266,7 @@ def _table(hour: Hour, steps: Sequence[Taken], name: str) -> Iterator[str]:
             file = Path(function.__code__.co_filename).resolve().relative_to(ROOT).as_posix()
             block = f"{taken.chain}: `{taken.name.split()[0]}`"
             said = text if isinstance(text, str) else text(hour, taken)
-            yield f"| {number} | {block} | {said} | [`{function.__name__}`](../../{file}) |"
+            yield f"| {number} | {block} | {said} | [`{function.__name__}`](../{file}) |"
 
 
 def _accounts(hour: Hour) -> Iterator[str]:
