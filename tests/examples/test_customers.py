@@ -1,4 +1,4 @@
-"""The run with contracts, whose pages the README of `five_buses` serves, pays what the comments of its scenario say."""
+"""The run with contracts, whose web pages an example serves, pays what the comments of its scenario say."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.gridaccord.test_report import in_a_browser
 
 pytestmark = pytest.mark.slow
 
-WALK = ["examples/five_buses/README"]
+WALK = ["examples/consortium/web/README"]
 
 
 @proves("five_buses/contracts.yaml")

@@ -11,7 +11,10 @@ from tests.examples.practice import OF_FOUNDING, paid_eur
 pytestmark = pytest.mark.slow
 
 WALK = ["guides/devices"]
-ANNOUNCED = OF_FOUNDING | {"is left out, because the connection cannot carry": "The command leaves the glitch out"}
+ANNOUNCED = OF_FOUNDING | {
+    "is left out, because the connection cannot carry": "The command leaves the glitch out",
+    r"held back readings of load-ridge.withdrawn \(beyond_capacity": "The node raises an alert",
+}
 
 
 @pytest.mark.processes
