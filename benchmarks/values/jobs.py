@@ -24,7 +24,7 @@ from benchmarks.values.differences import OUTCOME, Values
 from tests.docs.pages import blocks
 
 _ONE_WALK = ("docs/tutorial", "docs/guides/compare-variants", "docs/guides/python")
-"""These pages use each other's files."""
+"""These pages use each other's files, in a tree that has them all."""
 _LIVE = re.compile(r"gridaccord (serve|openadr|simulate-faults) |^until |market/consortium|unattended", re.MULTILINE)
 _WITH_RAY_OR_DOWNLOAD = re.compile(r"^python \S*(learn_on_ray|convert)\.py.*\n", re.MULTILINE)
 _CASE_SUFFIXES = (".m", ".raw", ".nc", ".h5", ".json", ".zip", ".xiidm")
@@ -71,7 +71,8 @@ def walks_of(tree: Path) -> Iterator[Walk]:
     """Yield the guides and the pages of examples that need no running node, each up to its web server."""
     files = sorted([*tree.glob("docs/guides/*.md"), *tree.glob("examples/*/README.md")])
     pages = [file.relative_to(tree).with_suffix("").as_posix() for file in files]
-    for walked in (_ONE_WALK, *((page,) for page in pages if page not in _ONE_WALK)):
+    first = _ONE_WALK if _ONE_WALK[1] in pages else _ONE_WALK[:1]
+    for walked in (first, *((page,) for page in pages if page not in first)):
         steps = [block for page in walked for block in blocks(page, tree / f"{page}.md") if block.file or block.runs]
         steps = [*takewhile(lambda step: "gridaccord web " not in step.text, steps)]
         commands = "".join(step.text for step in steps if step.runs)

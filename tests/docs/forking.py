@@ -139,6 +139,16 @@ def _run(program: str, *arguments: str) -> None:
         sys.argv = list(arguments)
         sys.path.insert(0, str(Path(arguments[0]).resolve().parent))
         runpy.run_path(str(Path(arguments[0]).resolve()), run_name="__main__")
+        _note_plots(Path(arguments[0]))
+
+
+def _note_plots(script: Path) -> None:
+    """Write the points of all lines and bars that a script has plotted beside it. `pictures.py` compares them."""
+    if pyplot := sys.modules.get("matplotlib.pyplot"):
+        axes = [one for number in pyplot.get_fignums() for one in pyplot.figure(number).axes]
+        points = [line.get_xydata() for one in axes for line in one.lines]
+        points += [bar.get_bbox().get_points() for one in axes for bar in one.patches]
+        script.with_suffix(".plotted").write_text(" ".join(f"{value:.6g}" for part in points for value in part.flat))
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""The guide on a hundred feeders works with three copies of our own village in place of SimBench's feeder."""
+"""The guide's study of a hundred feeders works with three copies of our own village in place of SimBench's feeder."""
 
 from __future__ import annotations
 
@@ -13,16 +13,51 @@ from tests.support.installed import Installed
 
 pytestmark = pytest.mark.slow
 
-PAGE = "guides/many-feeders"
+PAGE = "guides/feeders"
 SMALLER = {
     "pip install simbench\npython save_feeder.py": "true",
     "case: rural.json": "case: rural",
     "rural-*-8": "rural-*-green",
     "copies: 100": "copies: 3",
-    "intervals: 6": "intervals: 1",
     " form\n": "\n",
 }
-_FIGURES = re.compile(r"```text\n(?:saving of| +fixed)[^`]*```")
+MORE = """
+```python
+# who_pays.py
+import pandas as pd
+
+import gridaccord as ga
+
+
+def surpluses(folder):
+    study = ga.read_study(folder)
+    money = study.payments.sum().sub(study.costs.sum(), fill_value=0)
+    party = pd.Series("generators", money.index)
+    party[money.index.str.startswith("load-")] = "other demand"
+    party[money.index.str.match("vehicle-|heat-pump-")] = "households"
+    amounts = money.groupby(party).sum()
+    amounts["congestion rent"] = study.totals["congestion_rent"]
+    return amounts
+
+
+table = pd.DataFrame({name: surpluses(f"results/{name}") for name in ("fixed", "flexible")})
+table.loc["together"] = table.sum()
+print(table.assign(gain=table.flexible - table.fixed).to_string(float_format="{:,.2f}".format))
+```
+
+```sh
+python who_pays.py
+{ cat flexible.yaml; echo 'committee: 1'; } | sed 's/intervals: 24/intervals: 1/' > three.yaml
+gridaccord run three.yaml --in-process -o results/three
+```
+
+```text
+  feasible       yes: supply meets demand, and no line is overloaded; feeders keep their AC voltage and current limits
+  paid           yes: every bill follows from schedule, price and meter, and all money adds up
+```
+"""
+"""Further steps, which divide the saving among the parties, and run the same market on chains."""
+_FIGURES = re.compile(r"```text\nsaving of[^`]*```")
 _ABOVE_THE_VILLAGE = re.compile(r"\b(?:coast|city|hill|wind|gas|peaker)\b")
 
 
@@ -43,11 +78,11 @@ def save_village(folder: Path) -> None:
 def test_the_gains_add_up_and_the_run_is_verified(
     tmp_path: Path, installed: Installed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    text = _FIGURES.sub("", PAGES[PAGE].read_text(encoding="utf-8"))
+    text = _FIGURES.sub("", PAGES[PAGE].read_text(encoding="utf-8").partition("## Study a hundred feeders")[2])
     for large, small in SMALLER.items():
         assert large in text
         text = text.replace(large, small)
-    (tmp_path / "guide.md").write_text(text, encoding="utf-8")
+    (tmp_path / "guide.md").write_text(text + MORE, encoding="utf-8")
     monkeypatch.setitem(PAGES, PAGE, tmp_path / "guide.md")
     save_village(tmp_path / "rural")
 

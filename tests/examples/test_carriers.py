@@ -12,7 +12,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 
 pytestmark = pytest.mark.slow
 
-WALK = ["examples/carriers/README", "guides/carriers", "examples/five_carriers/README"]
+WALK = ["examples/carriers/README", "examples/five_carriers/README"]
 ANNOUNCED = {"stored.value": "the run warns that its total cost is an estimate"}
 TEXT = text_of(*WALK)
 

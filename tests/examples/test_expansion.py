@@ -1,4 +1,4 @@
-"""The example `expansion` has the sizes and costs that its guide works out."""
+"""The example `expansion` has the sizes and costs that its README works out."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The depot's vehicles save what the merit order says. `test_stores.py` checks the guide's table for the week."""
+"""The depot's vehicles save what the merit order says. `test_stores.py` checks the README's table for the week."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.examples.support import EXAMPLES, proves, simulated, text_of
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/flexibility"]
+WALK = ["examples/flexibility/README"]
 ANNOUNCED = {"stored.value|first-energy-in-saving": "The sweep warns that these costs are estimates"}
 WEEK = yaml.safe_load((EXAMPLES / "flexibility/week.yaml").read_text(encoding="utf-8"))
 

@@ -1,4 +1,4 @@
-"""The tutorial and the two guides that continue it show the amounts that follow by hand."""
+"""The tutorial, and the pages of the examples that it and the guides lead to, show the amounts that follow by hand."""
 
 from __future__ import annotations
 
@@ -20,12 +20,8 @@ from tests.examples.surprises import surprises_in
 from tests.gridaccord.test_report import embedded, in_a_browser
 from tests.support.installed import Installed
 
-WALK = ["tutorial", "guides/compare-variants", "guides/python"]
-ANNOUNCED = {
-    r"rest on only \d+ samples": "With only 50 samples, the commands warn",
-    r"trust\.py.*stored-value-estimate": "an inexact result gives a `StudyWarning`",
-}
-TEXT = text_of(*WALK)
+WALK = ["tutorial", "examples/five_buses/README", "examples/strategies/README"]
+TEXT = text_of(*WALK, "guides/python", "examples/tie_line/README")
 
 
 @pytest.mark.slow
@@ -58,9 +54,7 @@ def check_first_run(run: Path) -> None:
     expected["unit-breeze"] = WIND_MW * prices.town
     assert paid_eur.to_numpy() == pytest.approx(pd.DataFrame(expected)[paid_eur.columns].to_numpy(), abs=0.01)
     assert f"total cost {cost_eur(dispatch):,.2f} EUR" in TEXT
-    # Steam and diesel get their costs, so only the wind makes a profit.
-    assert f"[{expected['unit-breeze'].sum():.0f}.0, {cost_eur(dispatch):.0f}.0]" in TEXT
-    assert f"consumer_payments {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0" in TEXT
+    assert f"[{cost_eur(dispatch):.0f}.0, {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0]" in TEXT
 
 
 @pytest.mark.slow
@@ -196,6 +190,6 @@ def test_the_pages_of_the_runs_on_ray_keep_the_law_and_state_the_cost_of_the_fau
 @pytest.mark.processes
 @in_a_browser
 def test_the_picture_has_the_figures_of_the_run_with_faults(walked: Path, tmp_path: Path, pytestconfig) -> None:
-    folder = pictures.DOCS if pytestconfig.getoption("--rewrite") else tmp_path
+    folder = pictures.PICTURES if pytestconfig.getoption("--rewrite") else tmp_path
     today = pictures.take(walked / "results/failures", folder / "tutorial.png")
-    assert pictures.figures_in(pictures.DOCS / "tutorial.png") == pytest.approx(today, rel=1e-4, abs=0.01)
+    assert pictures.figures_in(pictures.PICTURES / "tutorial.png") == pytest.approx(today, rel=1e-4, abs=0.01)

@@ -1,4 +1,4 @@
-"""The runs of the sweep over validators have the counts and times that its guide works out by hand."""
+"""The runs of the sweep over validators have the counts and times that its README works out by hand."""
 
 import json
 from dataclasses import replace
@@ -25,7 +25,7 @@ def test_a_run_has_the_votes_and_the_finality_of_the_guide(seed, tmp_path, monke
     one_run = replace(plan, combinations=plan.combinations[seed : seed + 1])
     (row,) = ga.sweep(one_run, tmp_path / "out", address="local", in_process=True, workers=1).to_pylist()
     whole, cut = BY_HAND[row["validators"]]
-    assert f"| {row['validators']} | {whole} | {cut} |" in text_of("guides/experiments")
+    assert f"| {row['validators']} | {whole} | {cut} |" in text_of("examples/five_buses/README")
     assert row["verified"]
     if row["faults"] != "[]":
         assert "delta" in raised("partly-checked-run", json.loads(row["diagnostics"]))

@@ -18,7 +18,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 pytestmark = pytest.mark.slow
 
 
-WALK = ["guides/village"]
+WALK = ["examples/village/README"]
 ANNOUNCED = {"capped at the unit's max_mw": "A warning names the capped roofs"}
 TEXT = text_of(*WALK)
 SERIES = series("village/grid")

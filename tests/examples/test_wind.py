@@ -14,7 +14,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/day-ahead"]
+WALK = ["examples/wind/README"]
 TEXT = text_of(*WALK)
 FORECAST = series("wind/grid").astype(float)
 WIND_MW = series("wind/grid", "actual")["available:park"]

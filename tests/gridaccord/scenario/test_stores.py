@@ -27,7 +27,7 @@ MILLION = 1_000_000
 HOURS = 168
 WEEK = tuple(Interval(3600 * number, 3600) for number in range(HOURS))
 EXAMPLE = read_scenario(ROOT / "examples" / "flexibility" / "week.yaml")
-PAGE = (ROOT / "docs" / "guides" / "flexibility.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "examples" / "flexibility" / "README.md").read_text(encoding="utf-8")
 
 
 @cache
