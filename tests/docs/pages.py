@@ -50,7 +50,6 @@ WALKS = [
     ["guides/clusters"],
     ["examples/expansion/README"],
     ["examples/tie_line/README"],
-    ["examples/unattended/README"],
     ["gridaccord/fault_injection/README"],
 ]
 """Pages that are read one after another, in the same folder. The modules in `tests/examples` walk the other pages."""
@@ -147,7 +146,8 @@ def walk(
     for name in sorted(PACKAGES.keys() & {word for step in steps if step.runs for word in step.text.split()}):
         program(name)
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))
-    examples = {path: path.read_text(encoding="utf-8") for path in (folder / "examples").rglob("*.yaml")}
+    with_ports = [path for kind in ("yaml", "sh") for path in (folder / "examples").rglob(f"*.{kind}")]
+    examples = {path: path.read_text(encoding="utf-8") for path in with_ports}
     texts = [*(step.text for step in steps), *examples.values()]
     ports = sorted({port for text in texts for port in _ADDRESS.findall(text)})
     free = dict(zip(ports, map(str, free_ports(len(ports))), strict=True))
