@@ -89,12 +89,16 @@ class Diagnostic(str):
     """
 
     code: str
+    """The stable name of the cause, which `accept` takes."""
     kind: Kind
     subjects: tuple[str, ...]
+    """The ids, files or keys concerned. The message may name only the first few."""
     message: str
     remedy: str
     affects: tuple[Figure, ...]
+    """For a doubt, the figures that may be wrong. Flows and emissions follow from `dispatch`."""
     is_note: bool
+    """Whether this event only states a default or a method. `warnings` leaves notes out."""
 
     def __new__(
         cls,
@@ -151,7 +155,7 @@ for _dumper in (yaml.SafeDumper, yaml.Dumper):
 UNCLASSIFIED = Code(
     "unclassified",
     Kind.SUSPECT_INPUT,
-    "a warning has no code, because an earlier release stored it or a program gave it; it may be harmless",
+    "a warning has no code, because it was stored without one or a program gave it; it may be harmless",
     "read the warning, or compute the result again with this release",
     MARKET,
 )

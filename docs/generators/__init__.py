@@ -6,16 +6,17 @@ the tables into the pages, and without `--rewrite` it fails if one is out of dat
 text      Markdown from docstrings
 commands  commands and their options
 keys      keys of YAML files
-columns   columns of results, and metrics
+json_keys  keys of `--json`
+columns   columns and checks of results, and metrics
 diagnostics  the codes of diagnostics
-exports   the public names of the package
-rules     protocol rules, approvals and refused combinations
+exports   the public functions and classes
+rules     protocol rules, approvals, alerts and refused combinations
 payment   the steps from an offer to its payment. They take a run, so a slow test of their own renews them
 """
 
 from __future__ import annotations
 
-from docs.generators import columns, commands, diagnostics, exports, keys, rules
+from docs.generators import columns, commands, diagnostics, exports, json_keys, keys, rules
 
 
 def generated() -> dict[str, str]:
@@ -26,6 +27,8 @@ def generated() -> dict[str, str]:
         "varied-keys": keys.varied_keys(),
         "run-tables": columns.run_tables(),
         "figures": columns.figures(),
+        "checks": columns.checks(),
+        **json_keys.json_tables(),
         "sweep-columns": columns.sweep_columns(),
         "chain-sweep-columns": columns.chain_sweep_columns(),
         "measured-columns": columns.measured_columns(),
@@ -33,6 +36,7 @@ def generated() -> dict[str, str]:
         **diagnostics.code_tables(),
         "exports": exports.exports(),
         "protocol": rules.protocol(),
+        "alerts": rules.alerts(),
         "approvals": rules.approvals(),
         "combinations": rules.combinations(),
     }

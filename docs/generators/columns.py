@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from importlib.resources import files
+
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.generators.text import code_list, inline, sentence, table
 from gridaccord.figures.definitions import FIGURES
@@ -23,6 +26,14 @@ def figures() -> str:
     """Return the unit and the meaning of each figure."""
     rows = ([f"`{name}`", one.unit, sentence(inline(one.meaning))] for name, one in FIGURES.items())
     return table(["Figure", "Unit", "Meaning"], rows)
+
+
+def checks() -> str:
+    """Return the checks of a run with the meanings that its report shows."""
+    script = files("gridaccord.report").joinpath("agreement.js").read_text(encoding="utf-8")
+    entries = script.partition("CHECK_MEANINGS = {")[2].partition("};")[0]
+    meanings = re.findall(r'^  (\w+): .*?"([^"]+)",$', entries, re.MULTILINE | re.DOTALL)
+    return table(["Check", "Condition"], ([f"`{name}`", sentence(inline(text))] for name, text in meanings))
 
 
 def sweep_columns() -> str:

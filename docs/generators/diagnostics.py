@@ -1,15 +1,12 @@
-"""The codes of diagnostics, with one table for each kind, and one for earlier releases."""
+"""The codes of diagnostics, with one table for each kind, and a list of those that only stored data has."""
 
 from __future__ import annotations
 
 import re
 
-from docs.generators.text import inline, table
+from docs.generators.text import code_paragraph, inline, table
 from gridaccord.strictness import RETIRED_CODES, all_codes
 from gridaccord_base.diagnostics import MARKET, Code, Kind
-
-_ALSO_TODAY = {"input-not-judged", "plan-set-before", "unclassified"}
-"""Codes of which an earlier release is only one cause."""
 
 
 def code_tables() -> dict[str, str]:
@@ -21,24 +18,13 @@ def code_tables() -> dict[str, str]:
         )
         for kind in Kind
     }
-    earlier = (_earlier_row(code) for code in all_codes() if _is_of_earlier_rules(code))
-    retired = ([f"`{name}`", inline(cause)] for name, cause in sorted(RETIRED_CODES.items()))
-    return tables | {
-        "codes-earlier": table(["Code", "Kind", "Cause", "Remedy"], earlier),
-        "codes-retired": table(["Code", "Cause"], retired),
-    }
-
-
-def _earlier_row(code: Code) -> list[str]:
-    name, cause, *affects, remedy = _row(code)
-    return [name, ": ".join([code.kind.words, *affects]), cause, remedy]
+    stored = {*RETIRED_CODES, *(code.name for code in all_codes() if _is_of_earlier_rules(code))}
+    return tables | {"codes-stored": code_paragraph(sorted(stored))}
 
 
 def _is_of_earlier_rules(code: Code) -> bool:
     """Return True if only an earlier protocol version or release causes this code."""
-    return code.name not in _ALSO_TODAY and bool(
-        re.search(r"protocol version|earlier release|first release|release \d", f"{code.meaning} {code.remedy}")
-    )
+    return bool(re.search(r"protocol version|earlier release|first release|release \d", code.meaning))
 
 
 def _row(code: Code) -> list[str]:

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import ast
-import inspect
-import textwrap
 import typing
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
@@ -16,13 +13,21 @@ from pydantic import BaseModel
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.node.setup.home import NodeSettings
-from docs.generators.text import code_list, first_sentence, inline, sentence, table
+from coordinator.settings.contract_file import ContractTerms
+from docs.generators.text import code_list, code_paragraph, docstrings, first_sentence, inline, sentence, table
+from gridaccord.cli.consortium.grid_file import ChangeFile
+from gridaccord.inputs.series_files.keys import ColumnFormat
+from gridaccord.member.gateway.adapters.reports import Report
+from gridaccord.member.gateway.settings import GatewaySettings
+from gridaccord.member.openadr.clients import Clients
+from gridaccord.retail.invoices.components import RateSettings, TariffComponent, VatSettings
+from gridaccord.retail.invoices.tariffs import TariffFile
 from gridaccord.scenario.scenario import MARKET_KEYS, PLAN_KEYS, STORE_KEYS, Scenario
 from gridaccord.studies.sweep.combinations import Study, SweepFile
 
 MEANINGS = {
     "Scenario.name": "The title of the run and of its report.",
-    "Scenario.case": "The grid, as a CSV folder or in [another format](other-formats.md).",
+    "Scenario.case": "The grid, as a CSV folder or in [another format](formats.md).",
     "Scenario.faults": "Failures that the run causes on purpose.",
     "Fault.kind": "A kind from the next table.",
     "Market.asset": "The currency of all prices and payments.",
@@ -106,6 +111,7 @@ SCENARIO_SECTIONS = {
     "fault-keys": ("faults",),
 }
 """Keys of a scenario that have a table of their own, as do its stores and series. All others are in the first table."""
+_LIKE_DOWNLOADS = " It has the keys of [a download](input.md#downloads) from `column` to `scale`."
 _ENDLESS = 2**62
 """Larger limits are not shown, because no value can reach them."""
 _MOST_CHOICES = 8
@@ -186,12 +192,65 @@ def key_tables() -> dict[str, str]:
         "consortium-keys": tables.table("node", consortium.values()),
         "region-keys": tables.table("node", keys_of(RegionFile)),
         "node-keys": tables.table("node", keys_of(NodeSettings)),
+        "grid-change-keys": tables.table("node", keys_of(ChangeFile)),
+        "contract-keys": tables.table("formulas", keys_of(ContractTerms)),
+        "openadr-keys": tables.table("gateway", keys_of(Clients)),
+        **_gateway_tables(),
+        **_tariff_tables(),
+    }
+
+
+def _gateway_tables() -> dict[str, str]:
+    """Return a table for each adapter, and the other keys with only the names of their adapters."""
+    adapters = {key.name: key for key in keys_of(Report)}
+
+    def shortened(key: Key) -> Key:
+        if key.name in (*adapters, "format"):
+            return replace(key, inner=(), meaning=key.meaning + _LIKE_DOWNLOADS * (key.name == "format"))
+        named = [inner.name for inner in key.inner if inner.name in adapters and not inner.is_required]
+        is_said = not named or any(f"`{name}`" in key.meaning for name in named)
+        meaning = key.meaning if is_said else f"{key.meaning} Adapters: {code_list(named)}."
+        inner_keys = tuple(shortened(inner) for inner in key.inner if inner.name not in named)
+        return replace(key, meaning=meaning, inner=inner_keys)
+
+    gateway = {key.name: shortened(key) for key in keys_of(GatewaySettings)}
+    sections = {"device": gateway["devices.NAME"], "connection": gateway["connections.NAME"], "plan": gateway["plan"]}
+    return {
+        "gateway-keys": _Tables().table("gateway", (replace(key, inner=()) for key in gateway.values())),
+        **{
+            f"gateway-{name}-keys": _Tables().table("gateway", key.inner) for name, key in (sections | adapters).items()
+        },
+    }
+
+
+def _tariff_tables() -> dict[str, str]:
+    """Return the tables of `tariffs.yaml`. Components and rates have one table each, wherever they may stand."""
+    component = {key.name: key for key in keys_of(TariffComponent)}
+    rate = keys_of(RateSettings)
+    single_values = (rate, keys_of(VatSettings))
+
+    def shortened(key: Key) -> Key:
+        if key.inner in single_values:
+            return replace(key, inner=(), is_list=False)
+        if key.name == "components":
+            return replace(key, inner=(), meaning="Named [components](#components), each with its own lines.")
+        return replace(key, inner=tuple(shortened(inner) for inner in key.inner if inner != component.get(inner.name)))
+
+    def required_first(keys: Iterable[Key]) -> str:
+        return _Tables().table("billing", sorted(keys, key=lambda key: not key.is_required))
+
+    file = {key.name: shortened(key) for key in keys_of(TariffFile)}
+    return {
+        "sale-keys": _Tables().table("billing", file.pop("sales").inner),
+        "tariff-keys": _Tables().table("billing", file.values()),
+        "component-keys": required_first(map(shortened, component.values())),
+        "rate-keys": required_first(key for key in rate if key.name not in ColumnFormat.model_fields),
     }
 
 
 def varied_keys() -> str:
     """Return the keys of a scenario that a sweep can vary as parameters."""
-    return textwrap.fill(code_list(sorted(set(MARKET_KEYS) - {"seed"})) + ".", 120)
+    return code_paragraph(sorted(set(MARKET_KEYS) - {"seed"}))
 
 
 def _stores(stores: list[Key]) -> str:
@@ -270,32 +329,25 @@ def _meaning(kind: type[BaseModel], name: str) -> str:
     """Return the docstring of a field, or the text above for a field without one."""
     for owner in kind.__mro__:
         if name in vars(owner).get("__annotations__", {}):
-            text = _docstrings(owner).get(name)
+            text = docstrings(owner).get(name)
             return sentence(inline(text)) if text else MEANINGS.get(f"{owner.__name__}.{name}", "")
     return ""
 
 
-@cache
-def _docstrings(kind: type) -> dict[str, str]:
-    """Return the docstrings below the fields of a class."""
-    (found,) = ast.parse(textwrap.dedent(inspect.getsource(kind))).body
-    assert isinstance(found, ast.ClassDef)
-    texts = {}
-    for field, after in zip(found.body, found.body[1:], strict=False):
-        if (
-            isinstance(field, ast.AnnAssign)
-            and isinstance(field.target, ast.Name)
-            and isinstance(after, ast.Expr)
-            and isinstance(after.value, ast.Constant)
-            and isinstance(after.value.value, str)
-        ):
-            texts[field.target.id] = inspect.cleandoc(after.value.value)
-    return texts
-
-
 def undocumented() -> list[str]:
     """Return the keys that have a meaning neither in the code nor above."""
-    kinds = [Scenario, SweepFile, Study, Consortium, NodeSettings]
+    kinds = [
+        Scenario,
+        SweepFile,
+        Study,
+        Consortium,
+        NodeSettings,
+        ChangeFile,
+        GatewaySettings,
+        Clients,
+        TariffFile,
+        ContractTerms,
+    ]
     missing = []
     for kind in kinds:
         for name, field in kind.model_fields.items():

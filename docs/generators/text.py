@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import ast
+import inspect
 import re
+import textwrap
 from collections.abc import Iterable, Sequence
+from functools import cache
+from itertools import pairwise
 
 _CODE = re.compile(r"(`[^`]+`)")
 _SPECIAL = re.compile(r"([<*$\[\]{}\\])")
@@ -18,6 +23,11 @@ def inline(text: str) -> str:
 def code_list(names: Iterable[object]) -> str:
     """Return names as code, with commas between them."""
     return ", ".join(f"`{name}`" for name in names)
+
+
+def code_paragraph(names: Iterable[object]) -> str:
+    """Return names as code, in a paragraph whose lines all begin with one of them."""
+    return textwrap.fill(f"{code_list(names)}.", 120, break_on_hyphens=False)
 
 
 def table(heading: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -35,3 +45,19 @@ def sentence(text: str) -> str:
 def first_sentence(text: str | None) -> str:
     """Return the first sentence of a docstring or a help text."""
     return sentence(inline(text or "").partition(". ")[0])
+
+
+@cache
+def docstrings(kind: type) -> dict[str, str]:
+    """Return the docstrings below the fields of a class, or below the members of an enumeration."""
+    (found,) = ast.parse(textwrap.dedent(inspect.getsource(kind))).body
+    assert isinstance(found, ast.ClassDef)
+    texts = {}
+    for field, after in pairwise(found.body):
+        match field, after:
+            case (
+                ast.AnnAssign(target=ast.Name(id=name)) | ast.Assign(targets=[ast.Name(id=name)]),
+                ast.Expr(value=ast.Constant(value=str(text))),
+            ):
+                texts[name] = inspect.cleandoc(text)
+    return texts

@@ -64,6 +64,7 @@ def invoice(
 ) -> dict[str, Any]:
     """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`.
 
+    The keyword arguments are the command's options. `progress` gets a sentence about each step.
     `on_diagnostics` gets the diagnostics also before an error. Strict invoices in doubt stay drafts, and raise a
     StrictError whose `result` is their preview.
     """

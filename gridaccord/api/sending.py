@@ -36,6 +36,7 @@ def send(
 ) -> dict[str, Any]:
     """Do what `gridaccord send` does, and return what it prints with `--json`. It only writes files.
 
+    The keyword arguments are the command's options. `progress` gets a sentence about each step.
     `on_diagnostics` gets the diagnostics also before an error. A strict batch in doubt raises StrictError.
     """
     if not all(map(find_spec, ("sepaxml", "reportlab", "holidays"))):

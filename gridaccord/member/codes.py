@@ -81,7 +81,7 @@ REGISTERED_AFTER_PLAN = Code(
 PLAN_SET_BEFORE = Code(
     "plan-set-before",
     Kind.EVENT,
-    "another organization or an earlier release has made the day's plan, so its diagnostics are unknown here",
+    "another organization or another release has made the day's plan, so its diagnostics are unknown here",
     "ask the region's operator, or replace the plan with --again",
     is_note=True,
 )

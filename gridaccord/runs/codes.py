@@ -160,7 +160,7 @@ CASE_WITHOUT_HASH = Code(
 INPUT_NOT_JUDGED = Code(
     "input-not-judged",
     Kind.EVENT,
-    "`report --strict` judges only the results of a node's folder, or of a run of an earlier release",
+    "`report --strict` judges only the results of a node's folder, or of a run without stored diagnostics",
     "run the scenario with this release",
     is_note=True,
 )

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import json
-import pkgutil
 import re
-from importlib import import_module
 
 import pytest
 
 import gridaccord
 from tests.docs.pages import PAGES, ROOT
-from tests.docs.test_reference import names, rows
+from tests.docs.test_reference import rows
+from tests.releases.surface import promised, public_sections, python_lines
 
 PAGE = "reference/public"
 TEXT = PAGES[PAGE].read_text(encoding="utf-8")
-EXPORTED = dict(re.findall(r"^- `(\w+)`: (.*)", TEXT.partition("exports -->")[2].split("\n\n")[1], re.MULTILINE))
-LISTED = {f"gridaccord.{name}" for name in EXPORTED} | {
-    f"{module.strip('`')}.{name}" for module, cell, _ in rows(PAGE, "Module") for name in names(cell) or ["*"]
-}
+PLACES = [place.split(":") for place in public_sections()]
+LISTED = {"protos.gridaccord.v1.*", *map(".".join, PLACES), *(module for module, _ in PLACES)}
 OURS = "gridaccord_base|topology|coordinator|actors|gridaccord|protos|benchmarks|tests"
 EXAMPLES = [file for file in (ROOT / "examples").rglob("*") if file.suffix in (".py", ".ipynb")]
 
@@ -34,21 +31,31 @@ def unlisted(text):
 
 
 def test_the_page_explains_every_exported_name() -> None:
-    assert gridaccord.__all__ == list(EXPORTED)
-    assert all(EXPORTED.values())
+    assert sorted(name for module, name in PLACES if module == "gridaccord") == sorted(gridaccord.__all__)
+    assert all(getattr(gridaccord, name).__doc__ for name in gridaccord.__all__)
 
 
-def test_no_other_row_looks_like_a_module_with_its_names() -> None:
-    """The next release reads such rows to learn what this one has promised."""
-    alike = re.findall(r"^\| (`[\w.]+`) \| (?:all \||[^|]*`\w+`)", TEXT, re.MULTILINE)
-    assert alike == [module for module, _, _ in rows(PAGE, "Module")]
+def test_a_signature_has_types_and_defaults() -> None:
+    simulate = public_sections()["gridaccord:Study"].partition("simulate(\n")[2].partition(") -> StudyResult")[0]
+    parameters = [line.strip(" ,") for line in simulate.splitlines() if line.strip() != "*,"]
+    assert len(parameters) == 9
+    assert {"coupled: bool = False", "workers: int | None = None"} <= set(parameters)
 
 
-def test_every_listed_name_exists() -> None:
-    for name in LISTED:
-        module, _, last = name.rpartition(".")
-        assert last == "*" or pkgutil.resolve_name(name), name
-        import_module(module)
+def test_the_page_promises_no_internal_member() -> None:
+    lines = set(python_lines())
+    assert "python gridaccord:Scenario.read_case" in lines
+    assert "python gridaccord:Scenario.with_hashes_of_gone_feeders" not in lines
+
+
+@pytest.mark.slow
+def test_the_page_has_every_name_and_parameter_that_a_release_has_promised() -> None:
+    def names_of(lines):
+        for kind, place, *parameters in (re.findall(r"[\w.:]+", line) for line in lines):
+            if kind in ("python", "field", "call") and not place.startswith("protos."):
+                yield from ((place, name) for name in (kind == "call", *parameters))
+
+    assert set(names_of(promised())) - set(names_of(python_lines())) == set()
 
 
 def test_pages_and_examples_use_only_listed_names() -> None:
@@ -59,7 +66,7 @@ def test_pages_and_examples_use_only_listed_names() -> None:
             text = "\n".join("".join(cell["source"]) for cell in json.loads(text)["cells"])
         if missing := unlisted(text):
             found[file.relative_to(ROOT).as_posix()] = missing
-    assert found == {}, "export the name from gridaccord, or add it to docs/reference/public.md"
+    assert found == {}, "export the name from gridaccord, or add it to docs/generators/exports.py"
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,9 @@ from urllib.parse import unquote
 
 import pytest
 
+from gridaccord_base.release import VERSION
 from tests.docs.pages import DOCS, ROOT
+from tests.docs.test_tables import PLACE
 
 LINK = re.compile(r"\]\(([^)#\s]+)?(?:#([\w-]+))?\)")
 CODE = (
@@ -54,6 +56,13 @@ FIELD_WORDS = (
     "prosumer",
 )
 """Words that readers of the field search for."""
+HISTORY = re.compile(
+    rf"(?<!ASSUME )(?<![\d.])(?!{re.escape(VERSION)})0\.\d+\.0\b(?!\.\d)"
+    r"|\b(?:protocol|before|since|until|from|needs) version \d+\b(?!\.\d)"
+    r"|\b(?:earlier|older) releases\b",
+    re.IGNORECASE,
+)
+"""Words that compare the product with an earlier release. Such sentences belong in the changelog, or in `spec/`."""
 
 
 class Anchors(HTMLParser):
@@ -116,6 +125,32 @@ def test_links_lead_somewhere_in_a_checkout(page: Path) -> None:
         if not re.match(r"[a-z]+:", path) and not (target.exists() and (not anchor or anchor in slugs(target))):
             broken.append(f"{path}#{anchor}")
     assert broken == []
+
+
+def test_the_manual_is_short() -> None:
+    """Words are counted as `wc -w` does, outside the generated tables."""
+    words = {page: len(PLACE.sub("", page.read_text(encoding="utf-8")).split()) for page in MANUAL}
+    assert len(MANUAL) <= 40
+    assert sum(words.values()) < 75_000, words
+
+
+def test_the_manual_tells_no_history_of_releases() -> None:
+    found = {page: HISTORY.findall(" ".join(prose(page).split())) for page in MANUAL}
+    assert {page: words for page, words in found.items() if words} == {}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_history"),
+    [
+        ("Runs before 0.6.0 lack the table.", True),
+        ("This needs protocol version 9.", True),
+        ("Earlier releases rounded it.", True),
+        (f"Release {VERSION} listens on 127.0.0.1, or on 0.0.0.0.", False),
+        ("The node signals the next protocol version.", False),
+    ],
+)
+def test_history_is_recognized(text: str, is_history: bool) -> None:
+    assert bool(HISTORY.search(text)) == is_history
 
 
 def test_the_glossary_has_the_words_of_the_field() -> None:

@@ -33,7 +33,7 @@ def check_or_rewrite(texts, config):
 
 def test_the_pages_have_the_tables_of_the_code(pytestconfig):
     tables = generated()
-    pages = {page: page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md")}
+    pages = {page: page.read_text(encoding="utf-8") for page in (*DOCS.rglob("*.md"), DOCS.parent / "spec/protocol.md")}
     marks = PLACE.findall("".join(pages.values()))
     assert sorted(marks) == sorted([*tables, *payment.TABLES]), "each table needs one mark"
     check_or_rewrite({page: renewed(text, tables) for page, text in pages.items()}, pytestconfig)
@@ -54,7 +54,7 @@ def test_the_glossary_has_each_bold_word_of_the_page_about_a_payment():
         return {word.lower().rstrip("es") for word in re.findall(r"\*\*([^*]+)\*\*", text)}
 
     page = PLACE.sub("", payment.PAGE.read_text(encoding="utf-8"))
-    assert bold_words(page) - bold_words((DOCS / "reference/glossary.md").read_text(encoding="utf-8")) == set()
+    assert bold_words(page) - bold_words((DOCS / "glossary.md").read_text(encoding="utf-8")) == set()
 
 
 def test_renewing_replaces_only_the_table():

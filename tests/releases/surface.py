@@ -8,7 +8,7 @@ cli            the command takes the option, with or without a VALUE, or that nu
 yaml           that kind of file has the key
 grpc           the descriptor has the method, field or value
 listed         a table of the manual that is generated from the code has the column, metric or code
-named          the source still has the name. Such names come from tables that are written by hand
+named          the source still has the name. Such names come from tables of JSON keys, or tables written by hand
 """
 
 import inspect
@@ -61,8 +61,8 @@ STORED_SPELLINGS = {"yaml consortium intervals.tie_meters.blocks"}
 
 @cache
 def pages(*patterns):
-    """Return the texts of these files by their paths. The upgrade guide shows only what is stored or gone."""
-    files = (file for pattern in patterns for file in sorted(ROOT.glob(pattern)) if file.name != "upgrade.md")
+    """Return the texts of these files by their paths."""
+    files = (file for pattern in patterns for file in sorted(ROOT.glob(pattern)))
     return {file: file.read_text(encoding="utf-8") for file in files}
 
 
@@ -71,9 +71,9 @@ def text(*patterns):
 
 
 @cache
-def shown(beside=""):
-    """Return the names in the code of the manual, from the pages that have the word `beside`."""
-    chosen = "\n".join(page for page in pages(*MANUAL).values() if re.search(rf"\b{beside}\b", page))
+def shown():
+    """Return the names in the code of the manual."""
+    chosen = text(*MANUAL)
     spans = " ".join(re.findall(r"`[^`]+`", re.sub(r"```.*?```", "", chosen, flags=re.DOTALL)))
     return {*re.findall(r"\w+", spans), *re.findall(r"(?:(?<=\.)|(?<=def ))\w+|\w+(?==|: |:\n|\()", chosen)}
 
@@ -99,30 +99,29 @@ def parameters(value):
         return None
 
 
-def public_places():
-    """Yield the places of the names on the page of public names. Of a module there, only shown names count."""
-    yield from (f"gridaccord:{name}" for name in gridaccord.__all__)
-    for package, cell in re.findall(r"^\| `(\w+\.[\w.]+)` \| (`.*?) \|", text("docs/reference/public.md"), re.M):
-        for name in re.findall(r"`(\w+)`", cell):
-            module = f"{package}.{name}"
-            members = vars(resolve(module) or object).items()
-            own = [key for key, value in members if getattr(value, "__module__", "") == module and key in shown()]
-            yield from [f"{module}:{key}" for key in own] or [f"{package}:{name}"]
+@cache
+def public_sections():
+    """Return the text of each name in the reference of the Python interface, by the name's place."""
+    reference = text("docs/reference/public.md").partition("generated: exports")[2].partition("end of exports")[0]
+    sections = {}
+    for name, section in re.findall(r"^### (\S+)\n(.*?)(?=^###? |\Z)", reference, re.M | re.DOTALL):
+        module, _, last = name.rpartition(".")
+        same = re.match(r"\nThis is \[`(\w+)`", section)
+        sections[f"{module or 'gridaccord'}:{last}"] = sections[f"gridaccord:{same[1]}"] if same else section
+    return sections
 
 
 def python_lines():
-    """Yield the public names, with those members and optional parameters that the manual shows."""
-    for place in public_places():
+    """Yield the public names, with those members and optional parameters that their sections show."""
+    for place, section in public_sections().items():
         value = resolve(place)
-        name = place.partition(":")[2]
-        known = shown() if place.startswith("gridaccord:") else shown(name)
-        known = {word for word in known if not word.startswith(("_", "model_"))}
+        known = set(re.findall(r"(?<=`)\w+(?=[`:])|\w+(?=[=:(])", section))
         bases = [base for base in getattr(value, "__mro__", ()) if base.__module__.startswith(PACKAGES)]
         members = {key for base in bases for key in vars(base)} & known
         yield from (f"field {place}.{key}" for key in fields(value) & known - members)
         for part in (place, *(f"{place}.{member}" for member in members)):
             yield f"python {part}"
-            is_called = not inspect.isclass(resolve(part)) or f"{name}(" in text(*MANUAL)
+            is_called = not inspect.isclass(resolve(part)) or f"\n{place.partition(':')[2]}(" in section
             if is_called and (found := parameters(resolve(part))) is not None:
                 yield f"call {part} ({', '.join(_shown_parameters(found, known))})"
 
@@ -214,6 +213,8 @@ def listed_lines():
             yield f"listed {kind} {name}"
             if kind == "run-tables":
                 yield from (f"listed {kind} {name} {one}" for one in re.findall(r"`(\w+)`", rest.split(" | ")[-1]))
+    stored = re.search(r"<!-- generated: codes-stored -->\n\n((?:`.*\n)+)", text("docs/reference/diagnostics.md"))
+    yield from (f"listed codes {name}" for name in re.findall(r"`([^`]+)`", stored[1]))
 
 
 @cache
@@ -229,11 +230,11 @@ def is_in_source(name):
 
 
 def named_lines():
-    """Yield the routes, and the names in the tables of columns, keys and frames that are written by hand."""
+    """Yield the routes, and the names in the tables of JSON keys and in those that are written by hand."""
     routes = text("docs/reference/public.md").partition("## Routes")[2]
     yield from (f"named route {route}" for route in re.findall(r"`(?:GET |POST )?(/[^`]+)`", routes))
     for file, page in pages("docs/reference/*.md").items():
-        by_hand = re.sub(r"<!-- generated.*\n\n(\|.*\n)+", "", page)
+        by_hand = re.sub(r"<!-- generated: (?!json-).*\n\n(\|.*\n)+", "", page)
         for header, rows in re.findall(r"^\| (.*) \|\n\|---.*\n((?:\|.*\n)+)", by_hand, re.M):
             columns = [number for number, title in enumerate(header.split(" | ")) if title in NAME_COLUMNS]
             cells = " ".join(row.split(" | ")[number] for row in rows.splitlines() for number in columns)

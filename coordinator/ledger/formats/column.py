@@ -72,10 +72,13 @@ class Column(Record):
 
     device: str
     start_s: Int64
+    """The start of the first interval, in Unix seconds."""
     duration_s: Uint32
     version: Uint32
     clocks_ms: Annotated[tuple[Int64, ...], Size(1, COLUMN_READINGS_MAX)]
+    """The device's clock at each reading, in Unix milliseconds."""
     registers_wh: Annotated[tuple[Int64, ...], Size(1, COLUMN_READINGS_MAX)]
+    """The register at the end of each interval."""
 
     @property
     def end_s(self) -> int:

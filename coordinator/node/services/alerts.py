@@ -54,51 +54,125 @@ FREE_BYTES = 2 * 2**30
 
 
 class Kind(enum.StrEnum):
-    """The values of the label `kind` of the metric `gridaccord_alerts`."""
+    """The values of the label `kind` of the metric `gridaccord_alerts`. The manual shows their docstrings."""
 
     CERTIFICATE = "certificate"
+    """The node's certificate expires within 60 days. Remedy: Renew it with `gridaccord tls`."""
     CERTIFICATE_URGENT = "certificate_urgent"
+    """The node's certificate expires within 14 days. Remedy: Renew it with `gridaccord tls`."""
     AUTHORITY = "authority"
+    """The certificate authority expires within 60 days. Remedy: Its holder runs `gridaccord tls extend`."""
     AUTHORITY_URGENT = "authority_urgent"
+    """The certificate authority expires within 14 days. Remedy: Its holder runs `gridaccord tls extend`."""
     FILE = "file"
+    """The node cannot reload `node.yaml` or `tls/`, and keeps their last version. Or it lacks the grid of new terms.
+    Remedy: Correct or add the file."""
     DISK = "disk"
+    """Less than 2 GiB are free. Remedy: Make room, because a full disk stops the node."""
     CLOCK = "clock"
+    """The clock differs from the other validators' by over 5 s. A chain's only validator allows 30 s. A gateway allows
+    a minute behind the last block. Remedy: Synchronize the clock by NTP."""
     VERSION = "version"
+    """A chain will switch to a protocol version that this release lacks, or a region stays behind its hub. Or no peer
+    has the refusals of an old block. Remedy: Install the new release, or signal the hub's version."""
     BLOCKED = "blocked"
+    """A transaction has waited for over 100 blocks. Remedy: Its signer checks its sequence numbers, readings and
+    allowance of bytes."""
     STATEMENTS = "statements"
+    """The node cannot sign statements about intervals. Remedy: Remove the cause that the alert names."""
     NO_SCHEDULE = "no_schedule"
+    """A region has no schedule 60 s after an interval's start, or new terms leave it out. Remedy: Check that owners
+    make offers, and that the hub has new blocks."""
     EXCLUDED = "excluded"
+    """The last interval excluded a region of this node. Remedy: Check each region's connection to the hub, its offers
+    and its free collateral."""
     READINGS = "readings"
+    """The node has held back readings in the last day. Remedy: See `gridaccord readings show`, and record the exchange,
+    rollover or correction."""
     PEER = "peer"
+    """A peer has had no connection for 30 s, or a connected validator is silent for 15 s beyond its chain's pace.
+    Remedy: Ask its operator to check `gridaccord status`."""
     UNCOUPLED = "uncoupled"
+    """The last interval excluded another region, or its day-ahead positions have lapsed. Remedy: Ask that region's
+    operator to check its nodes, gateways and collateral."""
     CONVICTED = "convicted"
+    """A node has signed conflicting votes. The alert stays for three epochs, and while that node has no seat. Remedy:
+    Its organization stops any second copy of the node, and makes new keys."""
     HALTED = "halted"
+    """The node has stopped a chain, because its ledger is damaged, has lost blocks, or contradicts the chain. Remedy:
+    Keep a copy of the ledger, and recover as the alert says."""
     FROZEN = "frozen"
+    """The hub has frozen a region whose chain has two histories. Remedy: Its validators agree on one, and the hub's
+    validators signal `thaw`."""
     COLLATERAL_LOW = "collateral_low"
+    """A region owes half of its usable limit, or one interval could use it up. Remedy: Pay the debt, or raise the
+    limit."""
     COLLATERAL_USED_UP = "collateral_used_up"
+    """A region has too little collateral to be coupled. Remedy: Pay the debt, or raise the limit."""
     FUNDS_LOW = "funds_low"
+    """An owner's money lasts less than three days, or a neutral account has used three quarters of its credit. Remedy:
+    Refill the account."""
     UNPAID_BILLS = "unpaid_bills"
+    """An owner or a neutral account could not pay a bill. Remedy: Refill the account."""
     GATEWAY = "gateway"
+    """A gateway has stopped, has been silent for two minutes, or is cut off from its node. Remedy: Start it, or set its
+    devices to their safe states by hand."""
     METER = "meter"
+    """A meter cannot be read, its register is stuck, or its readings do not reach the chain. Or the two meters of a
+    tie-line have disagreed in the last day. Remedy: Repair the meter, or record its exchange."""
     FORECAST = "forecast"
+    """A gateway lacks a plausible forecast. Remedy: Write a current one, and check its sign and unit."""
     LEVEL = "level"
+    """A gateway lacks the level of a store. Remedy: Check the connection to the store."""
     UNIT = "unit"
+    """A gateway's unit has failed, cannot follow its set point, or has no costs to offer. Remedy: Repair the unit, or
+    correct its keys."""
     STRATEGY = "strategy"
+    """A gateway's strategy has failed, so its unit offers at cost. Remedy: Correct it, and restart the gateway."""
     OFFERS = "offers"
+    """An owner's last offers were not made, opened or accepted. Or the last schedule lacks a load that has offered
+    before. Remedy: The owner checks its gateway. A load that is off should offer 0 W."""
     PLANNING = "planning"
+    """A gateway could not plan a day, or its plan lacks a region or misses demand. Remedy: Check the forecast, and the
+    gateways of the other operators."""
     MISSED_PLAN = "missed_plan"
+    """A gate has closed without a plan, in a region that had one within seven days. Or the operator's gateway had to
+    skip a part of a day. Remedy: Check that gateway, or run `gridaccord plan` for the rest of the day."""
     SHORTAGE = "shortage"
+    """A region's last schedule sheds demand. A chain with a `stepper` has no such alert. Remedy: Offer more supply,
+    restore failed units and lines, or reduce demand."""
     SILENT = "silent"
+    """The node has a seat, but has not voted for 30 s. It may have lost records of its votes. Remedy: Wait until it has
+    caught up, and see `gridaccord status`."""
     SETTLEMENTS = "settlements"
+    """A region's books and the hub have had different payments for a minute. Remedy: Keep the nodes running, or recover
+    as the alert says."""
     UNMATCHED = "unmatched"
+    """The hub has not settled a region's metered exchange. Remedy: The named regions start their nodes, and deliver
+    their readings."""
     UNBILLED = "unbilled"
+    """A region's readings have lacked their bill for a minute. Remedy: Check that a quorum of its validators runs, and
+    reaches the hub."""
     FALSE_HUB = "false_hub"
+    """A hub has signed a false statement. Remedy: Show `gridaccord audit` to the other members. Delete `dispute.txt`
+    once the dispute is settled."""
     TOKEN = "token"
+    """The PKCS#11 token with the validator's key cannot sign. Remedy: Check the token and its PIN."""
     PARENT = "parent"
+    """A bidding feeder has not reached its parent for 30 s, or has left it. Or its last curve or instruction was
+    refused. Remedy: Check `parent_nodes` in `node.yaml`, and ask the parent's operator."""
     FEEDER = "feeder"
+    """A feeder of this region has no valid curve or no meter, refuses its instruction, or leaves payments open. Or the
+    chain has stray money. Remedy: Ask the feeder's operator. `gridaccord bank statement` lists stray money."""
     MIRROR = "mirror"
+    """The mirror may lack a block that is 30 s old, lacks a key, or has blocks that the node has lost. Remedy: See
+    `gridaccord status` on the mirror."""
     BACKUP = "backup"
+    """The node validates a chain alone, and has neither a mirror nor a backup of the last two days. Remedy: Run
+    `gridaccord backup` daily."""
     HUNG = "hung"
+    """The node or its disk has been stuck for 20 s. Only the log, the metrics and `/healthz` may show this. Remedy:
+    Check the disk and its mount."""
 
 
 CRITICAL, WARNING = "critical", "warning"

@@ -172,7 +172,7 @@ class IntervalSettings(Strict):
     least_score: Annotated[int, Field(ge=0, le=1000)] = 200
     """Owners with a lower score cannot sell energy."""
     price_seed: Annotated[str, Field(pattern="^[0-9a-f]{64}$")] | None = None
-    """Before protocol version 6, for simulations: draws one of several optimal prices. Later versions ignore it."""
+    """New chains ignore this key."""
     connections: dict[str, Connection] = Field(default_factory=dict)
     """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
     convention: Convention | None = None

@@ -41,17 +41,29 @@ class BranchEntry(Strict):
     """A new branch, or new data of a branch or tie-line. The keys are columns of `branches.csv`."""
 
     id: Id
+    """The branch. A tie-line takes only ratings."""
     in_service: bool | None = None
+    """`false` is an outage."""
     rating_a_mw: Rating | None = Field(default=None, validation_alias=AliasChoices("rating_a_mw", "rating_mw"))
+    """The normal rating, which also replaces limits on the angle. In a feeder of `voltage`, it limits the current."""
     rating_c_mw: Rating | None = None
+    """The emergency rating. By default it keeps its ratio to the normal one."""
     reverse_rating_a_mw: Rating | None = None
+    """The normal rating towards `from_bus`, if it differs."""
     reverse_rating_c_mw: Rating | None = None
+    """The emergency rating towards `from_bus`, if it differs."""
     from_bus: Id | None = None
+    """With `to_bus`, it makes a new branch, which needs an impedance and `rating_a_mw`."""
     to_bus: Id | None = None
+    """The other end of a new branch."""
     resistance_pu: PerUnit | None = None
+    """The resistance. It is replaced together with the next three keys."""
     reactance_pu: PerUnit | None = None
+    """The reactance, which a new resistance needs too."""
     tap: Annotated[float, Field(ge=0.01, le=100)] = 1.0
+    """The off-nominal turns ratio."""
     shift_deg: Annotated[float, Field(ge=-180, le=180)] = 0.0
+    """The phase shift."""
 
     @model_validator(mode="after")
     def _is_complete(self) -> BranchEntry:
@@ -71,8 +83,11 @@ class LinkEntry(Strict):
     """New limits of a controllable link. With both at 0, the link is out of service."""
 
     id: Id
+    """The link. One between regions keeps the limits of both ends."""
     min_mw: Power
+    """The lowest flow."""
     max_mw: Power
+    """The highest flow."""
 
     @property
     def limits(self) -> Limits:
@@ -83,8 +98,11 @@ class ReactiveEntry(Strict):
     """All reactive demand of a bus in a feeder: a fixed part, and a part for each MW that its loads take."""
 
     bus: Id
+    """The bus."""
     fixed_mvar: Power = 0.0
+    """The fixed part, which replaces that of its units too."""
     mvar_per_mw: Annotated[float, Field(ge=-4, le=4)]
+    """The part that follows its loads."""
 
     @property
     def change(self) -> ReactiveChange:
@@ -95,7 +113,9 @@ class HeadEntry(Strict):
     """The voltage at the head of feeders."""
 
     bus: Id
+    """The head."""
     voltage_pu: PerUnit
+    """Its voltage."""
 
     @property
     def change(self) -> tuple[str, int]:
@@ -106,7 +126,9 @@ class TapEntry(Strict):
     """The real position of a tap changer in a feeder."""
 
     branch: Id
+    """The transformer."""
     position: Annotated[float, Field(ge=-1000, le=1000)]
+    """Its position as the change begins. It moves on from there."""
 
     @property
     def change(self) -> tuple[str, int]:
@@ -117,16 +139,22 @@ class ChangeFile(Strict):
     """A change of a region's grid. Without times, it holds from the first open interval on, and for ever."""
 
     name: Annotated[str, Field(min_length=1)]
+    """The name by which you can replace the change."""
     start: AwareDatetime | None = Field(default=None, alias="from")
+    """The first interval with the change. By default it is the first open one."""
     until: AwareDatetime | None = None
+    """The first interval without the change."""
     buses: tuple[Id, ...] = ()
+    """The names of new electric buses."""
     branches: tuple[BranchEntry, ...] = ()
     links: tuple[LinkEntry, ...] = ()
     reactive: tuple[ReactiveEntry, ...] = ()
     heads: tuple[HeadEntry, ...] = ()
     taps: tuple[TapEntry, ...] = ()
     base_mva: Annotated[float, Field(ge=0.001, le=10**6)] = 100.0
+    """The base of the impedances."""
     convention: Convention | None = None
+    """The DC model. It is required if a resistance, tap or shift makes the two differ."""
 
     @model_validator(mode="after")
     def _changes_each_once(self) -> ChangeFile:

@@ -39,10 +39,15 @@ class PlanSettings(Strict):
     day_ahead: bool = False
     """Also sell energy and reserve for the day."""
     look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H
+    """The hours after each day that its plan takes into account."""
     plan_gap: Annotated[float, Field(ge=0, le=GAP_MAX)] | None = None
+    """The search goes on until a plan is within this share of its bound."""
     plan_nodes: Annotated[int, Field(ge=0, le=NODES_MAX)] = DEFAULT_NODES
+    """The most nodes that a region searches in its turn."""
     co2_price: Annotated[float, Field(ge=0, le=100_000)] = 0.0
+    """What units pay for each tonne of CO2."""
     allow_unread: bool = False
+    """Whether the forecast is read even if a part of it that changes active power cannot be."""
     without: tuple[str, ...] = ()
     """The resources that the operator leaves out of its plans."""
 

@@ -26,6 +26,7 @@ class DeviceSettings(BiddingSettings):
     """The settings of one resource. The keys of `meters` are register names, such as `injected` or `withdrawn.h17`."""
 
     meters: dict[Name, MeterConnection] = Field(default_factory=dict)
+    """The meters, by their registers: `injected`, `withdrawn`, `feeder`, or a point such as `withdrawn.h17`."""
     reactive: ReactiveControl | None = None
 
     @property
@@ -57,6 +58,7 @@ class PowerMeter(Strict):
     """The meter that measures the net power at a connection."""
 
     sunspec: SunSpecSettings
+    """The meter. All `devices` of the connection must then use `sunspec` too."""
     positive: Literal["export", "import"]
     """The flow that the meter shows as a positive power. Makers differ in this."""
 
@@ -82,7 +84,9 @@ class ConnectionSettings(Strict):
     """The ways in which the limits of a connection take effect."""
 
     export_limit: LimitOutput | None = None
+    """Gets the export limit in W every 30 seconds, by the adapter `mqtt` or `csv`."""
     import_limit: LimitOutput | None = None
+    """Gets the import limit in W every 30 seconds, by the adapter `mqtt` or `csv`."""
     devices: dict[Name, Control] = Field(default_factory=dict)
     """Devices without a schedule of their own. Each may use its full power, as far as the limits allow."""
     meter: PowerMeter | None = None
@@ -104,10 +108,13 @@ class GatewaySettings(Strict):
     """The content of a configuration file."""
 
     home: File
+    """The folder of the organization's node."""
     chain: ChainName
+    """The chain of the region."""
     devices: dict[_ResourceName, DeviceSettings] = Field(default_factory=dict)
+    """The devices, by the names of their resources, such as `unit-pv`."""
     connections: dict[_ResourceName, ConnectionSettings] = Field(default_factory=dict)
-    """Each key is one of the resources at the connection."""
+    """Passes on the limits of connections in a feeder. Each name is that of one of the resources at the connection."""
     plan: PlanSettings | None = None
     nodes: tuple[str, ...] = ()
     """HOST:PORT of the organization's node and of its mirror. Default: `listen` in the folder's `node.yaml`."""

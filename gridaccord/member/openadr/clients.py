@@ -27,8 +27,11 @@ class Client(Strict):
     """
 
     secret: str
+    """The secret with which it asks for a token."""
     bus: str = ""
+    """The bus whose price it sees. Without this key, it sees average prices."""
     resources: tuple[str, ...] = ()
+    """The resources whose demand response events and limits it sees."""
     setpoints: bool = True
     """Whether its demand response events have the wanted change, a negative number that strict clients reject."""
 

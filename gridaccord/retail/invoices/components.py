@@ -179,7 +179,9 @@ _Register = Literal["day", "night", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
 
 class VatSettings(Strict):
     percent: Annotated[Decimal, Field(ge=0, le=100), AfterValidator(_percent), _WITHOUT_PERCENT_SIGN]
+    """The rate."""
     begins: Annotated[Date | None, Field(alias="from")] = None
+    """Its first day."""
 
 
 def vat_rates(settings: Sequence[VatSettings], zone: str) -> tuple[VatRate, ...]:
@@ -211,7 +213,9 @@ class _DatedSettings(Strict):
     """`from` and `until` may stand for these dates, unless they are times of day."""
 
     valid_from: Date | None = None
+    """The first day. You may write `from`, unless that key gives a time of day."""
     valid_until: Date | None = None
+    """The first day without it. You may write `until` likewise. By default it ends where its successor begins."""
 
     @model_validator(mode="before")
     @classmethod
@@ -256,17 +260,30 @@ class RateSettings(ColumnFormat, _DatedSettings):
     """A price, a file of prices or `market`, and the local times at which it applies."""
 
     price: Annotated[Decimal | str, BeforeValidator(_price_or_source), _OR_STATED]
+    """A price, a CSV file of prices, or `market`."""
     begins: Annotated[Minute | None, Field(alias="from")] = None
+    """The local time of day at which the rate begins, at a quarter of an hour."""
     until: Minute | None = None
+    """The time at which it ends. The rate may span midnight."""
     days: Annotated[tuple[_Day, ...], Field(min_length=1), BeforeValidator(_days)] = ()
+    """`mon` to `sun`, ranges such as `mon-fri`, and `holiday`. If any rate of the list names `holiday`, a holiday does
+    not count as its weekday."""
     season: str = ""
+    """Such as `nov-mar` or `15 jun-14 sep`, including both ends."""
     registers: Annotated[tuple[_Register, ...], BeforeValidator(texts), Field(alias="register")] = ()
+    """The meter's registers that get this price: `day`, `night`, or `1` to `9` for 1.8.1 to 1.8.9."""
     plus: Annotated[Price, _OR_STATED] = Decimal(0)
+    """A margin, which may be negative."""
     scale: Annotated[Decimal, BeforeValidator(_scale)] = Decimal(1)
+    """A factor from 0.25 to 2 on the prices of a file or `market`. It applies before `plus`."""
     at_least: Annotated[Price, _OR_STATED] | None = None
+    """A floor for each such price, after `scale` and `plus`. It needs a unit."""
     at_most: Annotated[Price, _OR_STATED] | None = None
+    """A cap in the same way."""
     resource: str = ""
+    """For `market`: takes the price at this resource, which is much faster in a large region."""
     unit: str | None = None
+    """The unit of a file, such as `ct/kWh` or `EUR/MWh`. By default, its header decides."""
 
     @model_validator(mode="after")
     def _check_keys(self) -> Self:
@@ -395,17 +412,26 @@ class _Prices(Strict):
 
 class _TariffPrices(_Prices):
     per_kwh: _EnergyRates = ()
+    """The price of energy from the grid."""
     per_used_kwh: _EnergyRates = ()
+    """The price of all import, including energy from a community or a contract. Use it for fees and levies."""
     per_day: Annotated[Rates, _rates_per("day")] = ()
+    """The price of each day that begins within the contract."""
     per_month: Annotated[Rates, _rates_per("month")] = ()
+    """The price of a month. A part of a month counts by its days."""
     per_year: Annotated[Rates, _rates_per("year")] = ()
+    """The price of a year, in rounded monthly parts that add up."""
     per_kw: Annotated[Rates, _rates_per(PEAK_BASIS)] = ()
+    """The price of each month's highest import in a quarter of an hour. Rates with the same price share one peak."""
     feed_in_per_kwh: _EnergyRates = ()
+    """What the customer gets for energy into the grid."""
 
 
 class _Named(_Prices, _DatedSettings):
     name: Annotated[str, AfterValidator(cleaned), AfterValidator(_name)]
+    """The text of its lines on the invoice."""
     vat_percent: Vat = ()
+    """Its own VAT."""
 
     @model_validator(mode="after")
     def _check_basis(self) -> Self:
@@ -426,8 +452,11 @@ class TariffComponent(_Named, _TariffPrices):
     """A named component of a tariff. A formula in `counts` gives its quantity, and one in `pays` its amount."""
 
     counts: _Typed = ""
+    """A formula for the quantity, beside a fixed price per kWh or per kW."""
     pays: _Typed = ""
+    """A formula for the amount, without a price. A negative amount lowers the charges and their VAT."""
     known_as: Annotated[str, AfterValidator(checked_known_as), Field(alias="as")] = ""
+    """A name by which formulas below, and those of later months, read this component."""
 
     @model_validator(mode="before")
     @classmethod
@@ -463,7 +492,9 @@ class CommunityComponent(_Named):
     """A further charge or credit for shared energy."""
 
     buy_per_kwh: _EnergyRates = ()
+    """What members pay for shared energy."""
     sell_per_kwh: _EnergyRates = ()
+    """What members get for shared energy."""
 
 
 class Terms(_Prices):
@@ -523,7 +554,9 @@ class TariffSettings(Terms, _TariffPrices):
 
     components: tuple[TariffComponent, ...] = ()
     feed_in_vat_percent: Vat = ()
+    """The VAT on sold energy, which otherwise has none."""
     only_shared: bool = False
+    """Whether another supplier invoices the energy from the grid."""
 
     @model_validator(mode="before")
     @classmethod
@@ -578,10 +611,15 @@ class CommunitySettings(Terms):
     """An energy community. `shares` is the file for the key `by_hour`."""
 
     key: Literal["by_use", "fixed", "by_hour", "by_operator"]
+    """The allocation key, which divides the shared energy."""
     buy_per_kwh: _EnergyRates
+    """What members pay for shared energy."""
     sell_per_kwh: _EnergyRates
+    """What members get for shared energy."""
     components: tuple[CommunityComponent, ...] = ()
     shares: File | None = None
+    """For `by_hour`: a CSV file with `time` and a column of percentages for each meter. It has 24 rows such as `07:00`,
+    or a row for each dated hour."""
 
     @model_validator(mode="after")
     def _check_shares(self) -> Self:

@@ -107,13 +107,24 @@ class PageSettings(Strict):
     """The block `pages` of `tariffs.yaml`."""
 
     language: Annotated[str, AfterValidator(checked_language)] = "en"
+    """`en`, `de`, `fr`, or one of your own. A customer's `language` overrules it."""
     pdf: bool = True
+    """Whether to write PDFs."""
     fonts: tuple[File, ...] = ()
+    """TrueType files, for characters beyond Latin, Greek and Cyrillic. Scripts from right to left get no PDF."""
     title: Text = Field(default_factory=dict)
+    """Your word for "Invoice"."""
     tax_name: Text = Field(default_factory=dict)
+    """Your word for "VAT", such as GST."""
     tax_id_name: Text = Field(default_factory=dict)
+    """Your word for "VAT ID", such as ABN."""
     opening: Text = Field(default_factory=dict)
+    """A text above the figures."""
     payment: Text = Field(default_factory=dict)
+    """A text beside the request to pay."""
     feed_in: Text = Field(default_factory=dict)
+    """A text on invoices with sold energy."""
     closing: Text = Field(default_factory=dict)
+    """A text below the figures."""
     email: Text = Field(default_factory=dict)
+    """A text in each e-mail."""

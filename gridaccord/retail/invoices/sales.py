@@ -42,12 +42,19 @@ class SaleSettings(Strict):
     """Each of the sellers sells to each of the buyers. Both are ids of customers."""
 
     seller: _Customers
+    """The id of a customer, or a list. A customer's meters count as one."""
     buyer: _Customers
+    """The id of a customer, or a list. Each seller sells to each buyer."""
     per_kwh: Annotated[StatedPrice, PlainValidator(_price)]
+    """The price without VAT, with its unit."""
     begins: Annotated[Date, Field(alias="from")]
+    """The first day. A pair has one sale at a time."""
     until: Date | None = None
+    """The first day without the sale."""
     share_percent: Annotated[Decimal, Field(gt=0, le=100, decimal_places=4)] = Decimal(100)
+    """The most that each buyer gets of a seller's export."""
     name: Annotated[str, AfterValidator(cleaned), AfterValidator(_with_plain_spaces)] = ""
+    """Invoices show it beside the other side's id."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:

@@ -126,12 +126,19 @@ class SupplierSettings(Strict):
     """The sender of the invoices."""
 
     name: str = ""
+    """The name on invoices and bank orders."""
     address: str = ""
+    """The postal address."""
     vat_id: str = ""
+    """The number for VAT."""
     iban: str = ""
+    """The account that customers pay to."""
     bic: Annotated[str, AfterValidator(checked_bic)] | None = None
+    """The bank of this account, for bank orders."""
     creditor_id: Annotated[str, AfterValidator(checked_creditor_id)] | None = None
+    """The SEPA creditor identifier, for direct debits."""
     email: Annotated[str, AfterValidator(checked_email)] | None = None
+    """The sender of e-mails."""
 
     @model_validator(mode="after")
     def _check_text(self) -> Self:
@@ -155,23 +162,38 @@ class TariffFile(Strict):
     """The content of `tariffs.yaml`. All prices are without VAT."""
 
     currency: Annotated[str, AfterValidator(_currency)]
+    """The currency of all prices, such as EUR."""
     time_zone: Annotated[str, AfterValidator(_zone)]
+    """The zone of days, months and rates, such as Europe/Vienna."""
     vat_percent: Vat
+    """One rate, such as 20, or a list of rates with their first days."""
     tariffs: Annotated[dict[Id, TariffSettings], Field(min_length=1, max_length=TARIFFS_MAX)] = Field(
         default_factory=lambda: {NO_TARIFF: TariffSettings(only_shared=True)}
     )
+    """The tariffs by their names. Leave them out to bill only shared energy."""
     communities: dict[Id, CommunitySettings] = Field(default_factory=dict)
+    """The energy communities by their names."""
     sales: tuple[SaleSettings, ...] = ()
     round_to: Annotated[Price, Field(gt=0, le=1000)] = Decimal("0.01")
+    """The smallest amount of each line, and of VAT."""
     round_total_to: Annotated[Price, Field(ge=0, le=1000)] = Decimal(0)
+    """The smallest amount of the total, such as 0.05."""
     max_per_kwh: Annotated[Price, Field(gt=0)] | None = None
+    """A higher plain number, or median of a file, is refused as a price in cents. For EUR, the default is 2 for a
+    tariff's `per_kwh`, and otherwise 1. Other common currencies have defaults too."""
     holidays: Annotated[tuple[Annotated[str, AfterValidator(_checked_holidays)], ...], BeforeValidator(texts)] = ()
+    """Dates, or codes such as `AT` or `DE-BY`. Codes need the extra `invoices`."""
     supplier: SupplierSettings = SupplierSettings()
     pages: PageSettings = PageSettings()
+    """Your own texts. Each may differ by language, as in `{de: Danke, other: Thank you}`."""
     pay_within_days: Annotated[int, Field(ge=0, le=365)] = 14
+    """The days from an invoice to its due date."""
     web_address: Annotated[str, AfterValidator(_web_address)] = "http://127.0.0.1:7400"
+    """The server of `gridaccord web`. Invoices link to it only if you give this key."""
     strict: bool = False
+    """Whether a doubt stops invoices and bank orders."""
     accept: AcceptedCodes = ()
+    """The codes of diagnostics that `strict` lets pass."""
 
     @model_validator(mode="after")
     def _check_terms(self) -> Self:

@@ -55,6 +55,7 @@ class Adequacy:
     name: str
     seed: int
     hours: float
+    """The mean length of the weather years."""
     region_names: tuple[str, ...]
     weather_years: tuple[str, ...]
     input_warnings: tuple[Diagnostic, ...]

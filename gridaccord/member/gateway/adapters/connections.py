@@ -69,7 +69,9 @@ class Control(Connection):
     """How to set a device's power. Instructions outside `lowest_w` to `highest_w` are refused."""
 
     lowest_w: int
+    """The lowest set point. Withdrawal is negative."""
     highest_w: int
+    """The highest set point."""
     safe_w: int
     """The power that the device is set to when it has no valid instruction."""
 
@@ -92,8 +94,11 @@ class ReactiveControl(Connection):
     """How to set a device's reactive power. Injection is positive, and raises the voltage."""
 
     lowest_var: int
+    """The lowest set point."""
     highest_var: int
+    """The highest set point."""
     safe_var: int = 0
+    """The reactive power without a valid instruction."""
     positive: Literal["injection", "absorption"] | None = None
     """The direction that a SunSpec device counts as positive."""
 

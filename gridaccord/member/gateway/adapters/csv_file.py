@@ -22,8 +22,11 @@ class CsvSettings(Strict):
     """A CSV file with a header. `column` names the column with the register value, by default the last column."""
 
     file: File
+    """The file, to which another program appends rows."""
     column: str = ""
+    """The column of values. By default it is the last one."""
     unit: Literal["Wh", "kWh", "MWh"] = "Wh"
+    """The unit of the values."""
     valid_s: Annotated[int, Field(ge=1)] = 60
     """The newest row counts as stale if its time, or the last change of the file, is this many seconds ago."""
     kind: Kind | None = None
@@ -31,11 +34,17 @@ class CsvSettings(Strict):
     meter: str = ""
     """The meter whose rows to read, if the file has several."""
     meter_column: str | None = None
+    """The column that names the meter."""
     time_column: str | None = None
+    """The column of times, if the file has several."""
     time_zone: str | None = None
+    """The zone of times without an offset. Without it, their age may be 14 hours off."""
     decimal: DecimalMark | None = None
+    """The decimal mark."""
     date_order: DateOrder | None = None
+    """Whether the day or the month is first in a date."""
     encoding: str | None = None
+    """The code page of a file that is not in UTF-8."""
 
     def connect(self, folder: Path) -> CsvFile:
         """Return the adapter. `folder` contains the configuration file."""

@@ -19,13 +19,19 @@ class ModbusSettings(Strict):
     """The place and the form of one number."""
 
     address: Address
+    """`HOST:PORT` of the device."""
     device_id: Annotated[int, Field(ge=0, le=255)] = 1
+    """The Modbus unit."""
     start: Annotated[int, Field(ge=0, lt=2**16)]
     """The address of the first register, counted from 0."""
     table: Literal["holding", "input"] = "holding"
+    """The kind of register."""
     type: Literal["uint16", "int16", "uint32", "int32", "float32"] = "uint16"
+    """The form of the number."""
     low_word_first: bool = False
+    """Whether a number of 32 bits begins with its lower half."""
     scale: Annotated[float, Field(gt=0)] = 1.0
+    """A factor for the number."""
 
     def connect(self, folder: Path) -> ModbusValue:
         """Return the sensor. Raises ConfigurationError if its library is missing."""

@@ -28,7 +28,9 @@ class MqttSettings(Strict):
 
     broker: Broker
     topic: Topic
+    """The topic to read, or to publish set points on."""
     unit: Unit = "Wh"
+    """The unit of a register."""
     valid_s: Annotated[int, Field(ge=1)] = 60
     """Seconds after which the last message is too old."""
     field: tuple[Annotated[str, Field(min_length=1)], ...] = ()

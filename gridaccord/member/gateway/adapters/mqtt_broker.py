@@ -33,9 +33,13 @@ class Broker(Strict):
     """The address of a broker, and how to log in."""
 
     address: Address
+    """`HOST:PORT` of the broker."""
     tls: bool = False
+    """Whether to use TLS with the system's authorities."""
     user: str = ""
+    """The name with which to log in."""
     password_file: File | None = None
+    """A file with the password, which only you can read."""
     ca_file: File | None = None
     """The PEM certificate of the broker's own authority. It turns on TLS."""
 

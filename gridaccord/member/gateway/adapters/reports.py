@@ -49,6 +49,7 @@ class LevelReport(Report):
     """The connection through which a store tells how full it is."""
 
     unit: Literal["percent", "Wh", "kWh", "MWh"] = "percent"
+    """The unit of the level."""
 
     @model_validator(mode="after")
     def _check_unit(self) -> Self:

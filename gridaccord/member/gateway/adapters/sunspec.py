@@ -40,7 +40,9 @@ class SunSpecSettings(Strict):
     """The address of an inverter or a meter, and which of its counters to read."""
 
     address: Address
+    """`HOST:PORT` of the device."""
     device_id: Annotated[int, Field(ge=0, le=255)] = 1
+    """The Modbus unit."""
     model: int | None = None
     """The model whose energy is read, such as 203 for a meter behind an inverter."""
     instance: Annotated[int, Field(ge=1)] | None = None
@@ -48,7 +50,7 @@ class SunSpecSettings(Strict):
     direction: Literal["injected", "withdrawn"] | None = None
     """The counter to read, as the device sees it. By default, the name of the register decides."""
     revert_s: Annotated[int, Field(ge=2 * REPEAT_S, lt=2**16 - 1)] | None = None
-    """Seconds without the gateway after which the device drops an instruction."""
+    """Seconds without the gateway after which the device drops an instruction. By default, these are 120."""
 
     @field_validator("model")
     @classmethod

@@ -26,7 +26,9 @@ class OfferStep(Strict):
     """One step of an offer: additional power in W, and its price per MWh."""
 
     power_w: Annotated[int, Field(gt=0)]
+    """The width of the step."""
     price_per_mwh: float
+    """Its price."""
 
 
 class OfferSettings(Strict):
@@ -39,6 +41,8 @@ class OfferSettings(Strict):
     available: File | None = None
     """A CSV file of times and powers. The unit offers no more than this power."""
     steps: Annotated[tuple[OfferStep, ...], Field(max_length=STEPS_MAX)] = ()
+    """Further power at rising prices. Without steps, a unit with `available` offers at its registered costs, or at
+    0."""
     strategy: OwnClass | None = None
     """A class that changes the offer, as in studies."""
     standby: bool = True
@@ -78,8 +82,11 @@ class Ready(Strict):
     """The energy that a vehicle needs by a time of each day."""
 
     level_wh: Annotated[int, Field(gt=0)]
+    """The level that it needs."""
     at: time
+    """The local time, such as "07:00"."""
     time_zone: ZoneInfo
+    """The zone of that time."""
 
     @field_validator("at", mode="before")
     @classmethod
@@ -99,11 +106,17 @@ class StoreSettings(Strict):
     """A battery or a vehicle. In a day with a plan, the plan's description of it counts."""
 
     capacity_wh: Annotated[int, Field(gt=0, le=10**15)]
+    """The most energy that it holds."""
     charge_w: Annotated[int, Field(gt=0)]
+    """The highest charging power."""
     discharge_w: Annotated[int, Field(ge=0)]
+    """The highest discharging power."""
     charge_efficiency: Annotated[float, Field(ge=0.01, le=1)] = 0.95
+    """The share of the withdrawn energy that is stored."""
     discharge_efficiency: Annotated[float, Field(ge=0.01, le=1)] = 0.95
+    """The share of the released energy that is injected."""
     min_wh: Annotated[int, Field(ge=0)] = 0
+    """The lowest level."""
     ready: Ready | None = None
 
     @model_validator(mode="after")

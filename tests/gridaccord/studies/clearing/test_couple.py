@@ -177,7 +177,7 @@ def test_the_folder_of_results_is_complete_and_documented(tmp_path: Path) -> Non
     counts = {name: len(rows(out / f"{name}.csv")) for name in OUTPUT_FILES}
     assert (counts["intervals"], counts["prices"], counts["dispatch"]) == (3, 3 * 73, 3 * 154)
     assert counts["flows"] >= 3 * 5
-    documentation = (ROOT / "docs" / "reference" / "output.md").read_text(encoding="utf-8")
+    documentation = (ROOT / "docs" / "reference" / "results.md").read_text(encoding="utf-8")
     for name in OUTPUT_FILES:
         header = (out / f"{name}.csv").read_text(encoding="utf-8").splitlines()[0].split(",")
         (line,) = (line for line in documentation.splitlines() if line.startswith(f"| `{name}.csv`"))
