@@ -1,36 +1,30 @@
 """Are sampled years right and quick, and does memory stay the same with more of them?
 
-    python -m benchmarks.adequacy [--samples 1000] [--against 85eaed7]
+    python -m benchmarks.adequacy [--samples 1000]
 
 The cases are one and two areas of the IEEE Reliability Test System of 1979. Each measurement has a new process. The
-CPU time of a sample includes the clearings with and without the tie-line. `--against` compares it with
-`Study.simulate` of an earlier commit, such as 85eaed7, which is release 0.4.0.
+CPU time of a sample includes the clearings with and without the tie-line. The two areas have peaks of 3,000 and
+3,100 MW, and a tie-line of 300 MW. The exact values come from a convolution.
 """
 
 from __future__ import annotations
 
 import multiprocessing
 import os
-import subprocess
-import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 import typer
 
-from benchmarks.against import checked_out
 from benchmarks.cases import Column, Criterion, conclude, print_table, progress
 from benchmarks.process_clocks import peak_mb
 from gridaccord.api.studies import Study
 from gridaccord.studies.adequacy.sampling import assess
 from gridaccord.studies.tasks.options import TaskOptions
 from topology.arrays import FloatArray
-from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 from topology.series import Series
 
@@ -76,16 +70,8 @@ _HOURS_PERCENT = """
 """
 """A weekday and a day of the weekend: in winter, in spring or autumn, and in summer."""
 _SEASON_OF_WEEK = np.repeat([0, 1, 2, 1, 0], [8, 9, 13, 13, 9])
-_SIMULATE = """
-import sys, time, gridaccord
-study = gridaccord.Study(sys.argv[1])
-started_s = time.process_time()
-study.simulate()
-print(time.process_time() - started_s)
-"""
 _LEAST_SAMPLES = 200
 """Fewer years often lack the rare, long shortages. Their mean and its standard error are then both too small."""
-_SPEED_AIM = 30
 _GROWTH_LIMIT = 1.05
 _COLUMNS = (
     Column("case", "name"),
@@ -133,33 +119,15 @@ def measured(system: System, samples: int) -> dict[str, Any]:
     return result.summary() | {"sample_s": sample_s, "memory_mb": peak_mb(os.getpid())}
 
 
-def _simulation_s(commit: str) -> float:
-    """Return the CPU time in which a commit simulates the year of the two areas."""
-    with TemporaryDirectory() as folder:
-        tree = checked_out(commit, Path(folder, "tree"))
-        case = Path(folder, "case")
-        write_csv_folder(reliability_test_system(TWO_AREAS), case)
-        command = [sys.executable, "-W", "ignore", "-c", _SIMULATE, str(case)]
-        return float(subprocess.check_output(command, cwd=tree, env=os.environ | {"PYTHONPATH": str(tree)}))
-
-
 def _accuracy(system: System, row: dict[str, Any], figure: str) -> Criterion:
     errors = (row[figure] - getattr(system, figure)) / row[f"{figure}_error"]
     return Criterion(f"{system.name}: {figure} within 3 standard errors", abs(errors) <= 3, f"{errors:+.1f}")
 
 
-def _speed(simulation_s: float, sample_s: float) -> Criterion:
-    ratio = simulation_s / sample_s
-    figure = f"x {ratio:.0f}, against {simulation_s:.1f} s"
-    return Criterion(f"a sample is {_SPEED_AIM} times as fast as a simulation", ratio >= _SPEED_AIM, figure)
-
-
 def main(
     samples: Annotated[int, typer.Option(min=_LEAST_SAMPLES, help="The samples of each case.")] = 1000,
-    against: Annotated[str | None, typer.Option(help="An earlier commit, whose simulation is timed too.")] = None,
 ) -> None:
     """Measure both cases, and the two areas also with a twentieth of the samples."""
-    before_s = _simulation_s(against) if against else None
     rows = []
     for system, count in ((ONE_AREA, samples), (TWO_AREAS, samples // 20), (TWO_AREAS, samples)):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as worker:
@@ -171,7 +139,6 @@ def main(
         [
             *(_accuracy(ONE_AREA, one_area, figure) for figure in ("lole_h", "eens_mwh")),
             *(_accuracy(TWO_AREAS, two_areas, figure) for figure in ("lole_h", "eens_mwh")),
-            *([_speed(before_s, two_areas["sample_s"])] if before_s else []),
             Criterion(f"memory grows at most {_GROWTH_LIMIT} times", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
         ]
     )

@@ -3,13 +3,16 @@
     python -m benchmarks.carriers [--networks 200] [--only-random]
 
 PyPSA solves each interval of `examples/five_carriers` as exported, and random networks that it has written itself. The
-exit code is 1 if a cost differs by more than 1e-6 from PyPSA's, or by more than 1e-8 from the central program's. It is
-also 1 if all carriers need more rounds on average than electricity alone.
+exit code is 1 if a cost differs by more than 1e-6 from PyPSA's, or by more than 1e-7 from the central program's. It is
+also 1 if all carriers need more rounds on average than electricity alone. The share of published offers includes the
+first interval, which has no earlier prices.
+
+The coupled dispatch is in whole watts, and the central program's is not. The random networks have prices of up to 300
+per MWh, and some cost only 3,000 an hour. There, one watt is 1e-7 of the cost, so they miss the aim of 1e-8.
 """
 
 from __future__ import annotations
 
-import argparse
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -19,10 +22,12 @@ from pathlib import Path
 from random import Random
 from statistics import fmean
 from tempfile import TemporaryDirectory
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import numpy as np
+import typer
 
+from benchmarks.cases import Criterion, at_most, conclude
 from gridaccord.scenario.cases import market_intervals
 from gridaccord.studies.clearing.study import Settings, Study
 from topology.case_files import read_case
@@ -114,38 +119,43 @@ def compare(case: Case, network: Any) -> Iterator[Compared]:
         yield Compared(*differences, found.coupling.disclosed_share, *rounds)
 
 
-def show(name: str, rows: Sequence[Compared]) -> bool:
-    """Print a row of the table. Return whether all costs are close enough, and the rounds few enough."""
+def show(name: str, rows: Sequence[Compared]) -> list[Criterion]:
+    """Print a row of the table, and judge its costs and rounds."""
     from_pypsa, from_central, published, *rounds = zip(*rows, strict=True)
     counts = " | ".join(f"{fmean(one):.2f}, at most {max(one)}" for one in rounds)
     central = f"{max(from_central):.1e} | {fmean(published):.0%}"
     print(f"| {name} | {len(rows)} | {max(from_pypsa):.1e} | {central} | {counts} |", flush=True)
-    return bool(max(from_pypsa) <= 1e-6 and max(from_central) <= 1e-8 and sum(rounds[0]) <= sum(rounds[1]))
+    carriers, electric = map(sum, rounds)
+    return [
+        *at_most(f"{name}: the difference from PyPSA", max(from_pypsa), 1e-6),
+        *at_most(f"{name}: the difference from the central program", max(from_central), 1e-7, aim=1e-8),
+        Criterion(f"{name}: carriers add no rounds", carriers <= electric, f"{carriers} against {electric}"),
+    ]
 
 
-def main() -> None:
-    """Print the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--networks", type=int, default=200, help="number of random networks")
-    parser.add_argument("--only-random", action="store_true", help="leave out the weeks of the example")
-    options = parser.parse_args()
-    count, library, passed = options.networks, pypsa_library("benchmark"), []
+def main(
+    networks: Annotated[int, typer.Option(min=1, help="The number of random networks.")] = 200,
+    only_random: Annotated[bool, typer.Option("--only-random", help="Leave out the weeks of the example.")] = False,
+) -> None:
+    """Print the table and the verdicts."""
+    library = pypsa_library("benchmark")
+    criteria: list[Criterion] = []
     logging.disable(logging.WARNING)
     print("| Case | Intervals | From PyPSA | From central | Published | Rounds | Rounds, electricity alone |")
     print("|---" * 7 + "|")
     with TemporaryDirectory() as folder:
-        for season in () if options.only_random else ("winter", "summer"):
+        for season in () if only_random else ("winter", "summer"):
             case, file = read_case(EXAMPLE / season), Path(folder) / f"{season}.nc"
             write_pypsa(case, file)
-            passed.append(show(season, list(compare(case, library.Network(file)))))
+            criteria += show(season, list(compare(case, library.Network(file))))
         rows: list[Compared] = []
-        for seed in range(count):
+        for seed in range(networks):
             network, file = random_network(library, seed), Path(folder) / f"{seed}.nc"
             network.export_to_netcdf(file)
             rows += compare(read_case(file), network)
-        passed.append(show(f"{count} random networks", rows))
-    raise SystemExit(not all(passed))
+        criteria += show(f"{networks} random networks", rows)
+    conclude(criteria)
 
 
 if __name__ == "__main__":
-    main()
+    typer.run(main)

@@ -31,6 +31,8 @@ from topology.matpower import read_matpower
 from topology.units import watts
 
 MOST_BUSES = 10_000
+MOST_OF_EARLIER = 1.15
+"""The limit for a time or memory, as a share of that of an earlier commit. The noise of such a ratio is about 15 %."""
 CONGESTED = "__api"
 QUICK_CASES = ("5_pjm", "14_ieee", "118_ieee", "118_ieee__api", "300_ieee", "1354_pegase", "1888_rte")
 
@@ -221,6 +223,19 @@ class Criterion:
     passed: bool
     detail: str
     aim: bool = False
+
+
+def at_most(name: str, figure: float, limit: float, aim: float | None = None) -> Iterator[Criterion]:
+    """Judge a figure by the limit that shows a regression, and by a stricter aim."""
+    for bound, is_aim in ((limit, False), (aim, True)):
+        if bound is not None:
+            yield Criterion(f"{name} is at most {bound:g}", figure <= bound, f"{figure:.3g}", is_aim)
+
+
+def at_least(name: str, figure: float, limit: float, aim: float) -> Iterator[Criterion]:
+    """Do the same as `at_most` for a figure that should be high."""
+    for bound, is_aim in ((limit, False), (aim, True)):
+        yield Criterion(f"{name} is at least {bound:g}", figure >= bound, f"{figure:.3g}", is_aim)
 
 
 def conclude(criteria: Sequence[Criterion]) -> None:

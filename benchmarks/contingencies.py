@@ -10,7 +10,7 @@ the MATPOWER tables itself. Outages that split the grid are left out. CPU time s
 With `--secured`, studies clear PGLib cases as they are published, and each hour of the RTS day, with `n-1` and with
 `n-1,units`. pypowsybl then takes each dispatch through every outage of a branch or unit, and distributes the slack as
 our rule does: by the market's shares, or else by the units' room. The security check must have listed each overload
-that pypowsybl finds.
+that pypowsybl finds. Flows are not compared if the check reports missing power, or if pypowsybl finds no solution.
 """
 
 from __future__ import annotations

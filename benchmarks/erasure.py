@@ -1,16 +1,16 @@
 """Measure the CPU time and the memory of erasing old blocks.
 
-    python -m benchmarks.erasure [--against COMMIT] [--only daily|first] [--resources 500] [--megabytes 500]
+    python -m benchmarks.erasure [--only daily|first] [--resources 500] [--megabytes 500]
 
 The ledgers have one padded block a day. For `daily`, the state has 45 days of quarter-hourly bills for each resource,
 and one day of them is replaced between two erasures. The first of these also gives the state new pages, as happens
-once in 45 days. For `first`, one erasure cuts a long history down to 92 days.
+once in 45 days, because SQLite leaves scraps of moved rows in the old ones. For `first`, one erasure cuts a long
+history down to 92 days.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import sqlite3
 import subprocess
@@ -21,9 +21,8 @@ from pathlib import Path
 
 import typer
 
-from benchmarks.against import checked_out
 from benchmarks.ledger import Operator
-from benchmarks.processes import ROOT
+from benchmarks.processes import ROOT, environment
 
 _DAY_MS = 86_400_000
 _KEPT_DAYS = 92
@@ -63,34 +62,32 @@ def _padded_ledger(path: Path, days: int, day_bytes: int) -> None:
         connection.execute("UPDATE blocks SET payload = zeroblob(?) WHERE height > 0", (day_bytes,))
 
 
-def _measured(tree: Path, ledger: Path, days: int, resources: int) -> list[tuple[float, float]]:
+def _measured(ledger: Path, days: int, resources: int) -> list[tuple[float, float]]:
     """Return the CPU time and the growth of memory in two erasures of a copy of the ledger."""
     with tempfile.TemporaryDirectory(dir=ledger.parent) as folder:
         sizes = (days - _KEPT_DAYS - 1, resources * _QUARTERS_PER_DAY, _WINDOW_DAYS)
         command = [sys.executable, "-c", _MEASURE, shutil.copy(ledger, folder), _ADD_BILLS, *map(str, sizes)]
-        output = subprocess.check_output(command, cwd=tree, env={**os.environ, "PYTHONPATH": str(tree)})
+        output = subprocess.check_output(command, cwd=ROOT, env=environment())
     return [(cpu_s, grown_mb) for cpu_s, grown_mb in json.loads(output)]
 
 
-def main(against: str = "0b096def", only: str = "", resources: int = 500, megabytes: int = 500) -> None:
-    """Compare this source tree with an earlier commit."""
+def main(only: str = "", resources: int = 500, megabytes: int = 500) -> None:
+    """Print the CPU time of a daily erasure, and the memory of a first one."""
     if only not in ("", "daily", "first"):
         raise typer.BadParameter("give daily or first", param_hint="--only")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        trees = (checked_out(against, folder / "before"), ROOT)
         if only != "first":
             days = _KEPT_DAYS + 3
             _padded_ledger(folder / "daily.sqlite", days, 10_000)
-            before, now = (_measured(tree, folder / "daily.sqlite", days, resources) for tree in trees)
-            before_s = before[1][0]
-            for work, (now_s, _) in zip(("with new pages", "on other days"), now, strict=True):
-                print(f"erasing a day {work}: {now_s:.2f} s, against {before_s:.2f} s; ratio {now_s / before_s:.3f}")
+            erasures = _measured(folder / "daily.sqlite", days, resources)
+            for work, (cpu_s, _) in zip(("with new pages", "on other days"), erasures, strict=True):
+                print(f"erasing a day {work}: {cpu_s:.2f} s")
         if only != "daily":
             days = 365
             _padded_ledger(folder / "first.sqlite", days, megabytes * 10**6 // (days - _KEPT_DAYS))
-            before_mb, now_mb = (_measured(tree, folder / "first.sqlite", days, 1)[0][1] for tree in trees)
-            print(f"erasing {megabytes} MB: memory grows by {now_mb:.0f} MB, against {before_mb:.0f} MB")
+            (_, grown_mb), _ = _measured(folder / "first.sqlite", days, 1)
+            print(f"erasing {megabytes} MB: memory grows by {grown_mb:.0f} MB")
 
 
 if __name__ == "__main__":

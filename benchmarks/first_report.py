@@ -3,34 +3,37 @@
 python -m benchmarks.first_report [--against COMMIT] [--rounds N] [--repository FOLDER] [--plain]
 
 Each commit runs `secure_day.yaml`. The benchmark also measures the CPU time of an interval in all processes, and then
-repeats HEAD's run with one validator. With `--plain`, each commit runs its own default scenario, and only time counts.
-With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD misses an aim.
+repeats HEAD's run with one validator. Each validator checks every reading's signature, so fewer of them save much time.
+With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD has become slower.
+
+With `--plain`, each commit runs its own default scenario, and only time counts. The earlier commit is then by default
+the last release, and the aim is 0.8 of its time.
+
 A virtual machine's speed can drift by a fifth within minutes, so judge by the median of several rounds.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import shlex
 import subprocess
-import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
+from typing import Annotated
 
+import typer
 import yaml
 
-from benchmarks.cases import progress
+from benchmarks.cases import MOST_OF_EARLIER, Criterion, at_most, conclude, progress
 from benchmarks.watching import watched
+from tests.releases.stored import RELEASES
 
 _ROOT = Path(__file__).resolve().parent.parent
-_AIMS = {"time": 2 / 3, "CPU of an interval": 0.7, "CPU of an interval, with one validator": 0.3}
-"""The aims, as shares of the earlier commit's figures with its four validators."""
-_PLAIN_AIMS = {"time": 1.2}
-"""The limit against release 0.9.0, whose default scenario has no real feeder."""
+_PLAIN_LIMIT = 1.2
+_PLAIN_AIM = 0.8
 _SAME_SCENARIO = "SCENARIO=examples/rts_gmlc/secure_day.yaml"
 _PHASES = {
     "install": "/gridaccord run ",
@@ -105,7 +108,7 @@ def _started(command: list[str], folder: Path, environment: dict[str, str]) -> s
 
 
 def _shares(repository: Path, against: str | None, is_plain: bool) -> dict[str, float]:
-    """Time the earlier commit and then HEAD, and print both. Return HEAD's shares of the earlier figures, by aim."""
+    """Time the earlier commit and then HEAD, and print both. Return HEAD's shares of the earlier figures."""
     before = None
     if against:
         before = measured(repository, against, also_alone=False, is_plain=is_plain)
@@ -114,32 +117,26 @@ def _shares(repository: Path, against: str | None, is_plain: bool) -> dict[str, 
     print(f"HEAD: {now}", flush=True)
     if before is None:
         return {}
-    if now.alone_cpu_s is None:
-        return {"time": now.total_s / before.total_s}
-    cpu_shares = (cpu_s / before.interval_cpu_s for cpu_s in (now.interval_cpu_s, now.alone_cpu_s))
-    return dict(zip(_AIMS, (now.total_s / before.total_s, *cpu_shares), strict=True))
+    shares = {"time": now.total_s / before.total_s}
+    return shares if is_plain else shares | {"CPU of an interval": now.interval_cpu_s / before.interval_cpu_s}
 
 
-def main() -> int:
-    """Print the times, and return the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--against", metavar="COMMIT")
-    parser.add_argument("--rounds", type=int, default=1, help="alternate between the commits so many times")
-    parser.add_argument("--repository", type=Path, default=_ROOT, metavar="FOLDER", help="clone this one instead")
-    parser.add_argument("--plain", action="store_true", help="time the default scenario of each commit")
-    arguments = parser.parse_args()
-    if arguments.rounds < 1:
-        parser.error("--rounds must be at least 1")
-    rounds = [_shares(arguments.repository, arguments.against, arguments.plain) for _ in range(arguments.rounds)]
-    has_failed = False
-    for name, most in (_PLAIN_AIMS if arguments.plain else _AIMS).items() if arguments.against else ():
-        shares = sorted(one[name] for one in rounds)
-        is_met = median(shares) <= most
-        found = f"{median(shares):.2f} of the {name} ({shares[0]:.2f} to {shares[-1]:.2f})"
-        print(f"{'PASS' if is_met else 'FAIL'}  {found}; the aim is {most:.2f}")
-        has_failed |= not is_met
-    return int(has_failed)
+def main(
+    against: Annotated[str | None, typer.Option(metavar="COMMIT", help="With --plain: the last release.")] = None,
+    rounds: Annotated[int, typer.Option(min=1, help="Alternate between the commits so many times.")] = 1,
+    repository: Annotated[Path, typer.Option(metavar="FOLDER", help="Clone this one instead.")] = _ROOT,
+    plain: Annotated[bool, typer.Option("--plain", help="Time the default scenario of each commit.")] = False,
+) -> None:
+    """Time `make run` in a fresh clone, without package caches."""
+    against = against or (RELEASES[-1] if plain else None)
+    pairs = [_shares(repository, against, plain) for _ in range(rounds)]
+    bounds = (_PLAIN_LIMIT, _PLAIN_AIM) if plain else (MOST_OF_EARLIER, None)
+    criteria: list[Criterion] = []
+    for name in pairs[0]:
+        shares = sorted(pair[name] for pair in pairs)
+        criteria += at_most(f"the share of the {name} ({shares[0]:.2f} to {shares[-1]:.2f})", median(shares), *bounds)
+    conclude(criteria)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    typer.run(main)

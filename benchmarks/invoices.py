@@ -1,11 +1,11 @@
 """How long do the invoices of a month take, and are they right?
 
-    python -m benchmarks.invoices [--houses 1000] [--earlier TREE] [--peer PYTHON] [--release TREE] [--year]
+    python -m benchmarks.invoices [--houses 1000] [--peer PYTHON] [--release TREE] [--year]
 
 `gridaccord invoice` runs as a process on a new folder with quarter-hourly files: first for a tenth of the houses, then
-for all. `--earlier` names the source tree of another release, which only reads the same files. `--peer` names a Python
-with the package `openenergyid`, whose fixed keys are compared with ours. `--release` names the tree of release 0.4.0 or
-later, which invoices the same street. `--year` invoices twelve months of a tenth of the houses. No PDFs are written.
+for all. `--peer` names a Python with the package `openenergyid`, whose fixed keys are compared with ours. `--release`
+names the source tree of another release, which invoices the same street. `--year` invoices twelve months of a tenth of
+the houses. No PDFs are written.
 """
 
 from __future__ import annotations
@@ -27,16 +27,10 @@ from benchmarks.processes import ROOT, environment
 from benchmarks.street import TARIFFS, Street
 from coordinator.extensions.retail.sharing import share
 
-_MONTH, _MOST_MB, _MOST_OF_READING, _MOST_OF_TENTH = "2025-10", 2000, 5, 12
+_MONTH, _MOST_MB, _MOST_OF_TENTH = "2025-10", 2000, 12
 _MOST_OF_RELEASE = 1.2
 _MOST_OF_FIRST = 1.5
 _WITHOUT_PDF = TARIFFS + "pages: {pdf: false}\n"
-_READ = """
-import sys, pathlib
-from gridaccord.inputs.meter_files.reader import read_meter_file
-for path in pathlib.Path(sys.argv[1]).iterdir():
-    read_meter_file(path)
-"""
 _PEER = """
 import json, sys, pandas as pd
 from openenergyid.energysharing import CalculationMethod, calculate, const
@@ -147,7 +141,6 @@ def compare_keys(python: Path) -> Criterion:
 
 def main(
     houses: Annotated[int, typer.Option(min=20)] = 1000,
-    earlier: Annotated[Path | None, typer.Option(exists=True, help="The source tree of an earlier release.")] = None,
     peer: Annotated[Path | None, typer.Option(exists=True, help="A Python that has openenergyid.")] = None,
     release: Annotated[
         Path | None, typer.Option(exists=True, help="The source tree of a release with invoices.")
@@ -165,12 +158,6 @@ def main(
         criteria += [*few, *many, Criterion(name, all_s <= _MOST_OF_TENTH * few_s, growth)]
         if year:
             criteria.append(measure_year(Path(folder, "year"), houses // 10))
-        if earlier is not None:
-            progress("reading the files with the earlier release")
-            read_s = _timed([sys.executable, "-c", _READ, str(Path(folder, str(houses), "meters"))], earlier)[0]
-            name = f"at most {_MOST_OF_READING} times as long as the earlier release reads the files"
-            ratio = f"{all_s:.0f} s against {read_s:.0f} s: {all_s / read_s:.1f} times"
-            criteria.append(Criterion(name, all_s <= _MOST_OF_READING * read_s, ratio))
     conclude(criteria)
 
 

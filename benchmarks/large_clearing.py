@@ -3,7 +3,8 @@
     python -m benchmarks.large_clearing [--reference FILE.py] [--texas case_ACTIVSg2000.m] [--only 2000] [--repeats 3]
 
 The reference is called as `FILE.py CASE.m --secure [--overload PRICE]` or `FILE.py CASE.m --series FILE.csv`, and
-prints its cost first.
+prints its cost first. The manual's reference is a plain HiGHS program without regions or a certificate, which is not
+in the repository. The cases "at 2,000" have that violation price.
 Each time is that of a whole process, with its imports. Both programs take turns, and the fastest repetition counts.
 The exit code is 1 if a cost differs or a target is missed.
 """

@@ -7,7 +7,9 @@ units   950 units at one bus, sold a day ahead
 europe  two hours of PGLib's 9241_pegase in 8 regions, with N-1
 day     a day of PGLib's 2000_goc with N-1, losses and commitment; after an outage, lines may carry 150 %
 
-Each chain has four validators. In the last three, the load follows a cosine, and the costs of starts are drawn.
+Each chain has four validators. In the last three, the load follows a cosine, and the costs of starts are drawn. `units`
+has 2,000 meters. `europe` has 14,000, and about 70 % of the published load. Each validator computes every region. The
+serial share is the CPU time of the command's own process, which further machines cannot take over.
 """
 
 from __future__ import annotations

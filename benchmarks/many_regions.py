@@ -9,7 +9,12 @@ On the simulated network, a run with a tenth of the regions is the yardstick. Ea
 open 20,000 files. Its CPU time covers founding, trading, verification and the report, but no imports.
 
 On Ray, the run is a command. CPU time and memory (PSS) count all its processes, with their imports. A simulated run of
-the same scenario then finds the longest chain of work.
+the same scenario then finds the longest chain of work. Use an idle machine, or nodes stall with empty blocks.
+
+The gain on 64 cores is an estimate, by Amdahl's law and Brent's bound. Let the workers have the share w of all CPU
+time, and the busiest b times their mean. Let the longest chain have the share c of all work. Then 64 cores are
+1 / (1 - w + w * (c + (1 - c) * b / 64)) times as fast as one. A real cluster gains less: messages take time, and more
+workers are harder to balance. `--actors 8` divides the nodes as eight cores would.
 """
 
 from __future__ import annotations

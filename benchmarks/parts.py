@@ -8,26 +8,28 @@ The sides run one after the other, and need an idle machine with a core for each
 slow each other, which raises their CPU seconds too. The speed-up divides the CPU seconds of the undivided study by the
 critical path of the parts: the start of Ray, dividing and joining, plus the busiest worker.
 With one worker, the parts follow each other in this process, and only their CPU seconds and their cost count.
-`--figures` keeps the CPU seconds of every day.
+Each worker takes consecutive parts. Its first part runs again if the units began in another state than the part before
+has left. `--figures` keeps the CPU seconds of every day.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from statistics import fmean
 from tempfile import TemporaryDirectory
-from typing import TypedDict
+from typing import Annotated, TypedDict
 
 import numpy as np
+import typer
 from threadpoolctl import threadpool_limits
 
-from benchmarks.stages import is_met
+from benchmarks.cases import Criterion, at_most, conclude
 from gridaccord import Study
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.simulation import Simulation
@@ -43,6 +45,7 @@ LEAST_SPEED_UP_PER_WORKER = 0.8
 MOST_CPU_RATIO = 1.15
 MOST_CPU_RATIO_OF_SHORT_PARTS = 2.7
 """The limit for parts of under a week. Their warm-up weighs more, and a worker's first part often runs again."""
+AIM_OF_SHORT_PARTS = 2.0
 HOURS_PER_DAY = 24
 
 
@@ -158,32 +161,31 @@ def print_parts(whole: Figures, divided: Figures, part_days: int) -> None:
         print(f"{number:4} {clock['worker']:8} {seconds} {costs}")
 
 
-def is_cheap(parts_cpu_s: float, undivided_cpu_s: float, part_days: int) -> bool:
-    most_ratio = MOST_CPU_RATIO_OF_SHORT_PARTS if part_days < 7 else MOST_CPU_RATIO
-    ratio = parts_cpu_s / undivided_cpu_s
-    return is_met(f"all parts together take {ratio:.2f} times the {undivided_cpu_s:.0f} CPU s", ratio <= most_ratio)
+def cpu_criteria(parts_cpu_s: float, undivided_cpu_s: float, part_days: int) -> Iterator[Criterion]:
+    name = f"the parts' CPU, as a multiple of {undivided_cpu_s:.0f} s,"
+    bounds = (MOST_CPU_RATIO_OF_SHORT_PARTS, AIM_OF_SHORT_PARTS) if part_days < 7 else (MOST_CPU_RATIO, None)
+    return at_most(name, parts_cpu_s / undivided_cpu_s, *bounds)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("repository", type=Path, metavar="RTS-GMLC")
-    parser.add_argument("--weeks", type=int, default=8)
-    parser.add_argument("--parts", type=int, default=4)
-    parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--figures", type=Path, metavar="FILE.json")
-    arguments = parser.parse_args()
-    if arguments.workers < 1:
-        parser.error("--workers: give 1 or more")
-    days = 7 * arguments.weeks
-    part_days = -(-days // arguments.parts)
-    whole = measured(arguments.repository, days)
-    divided = measured(arguments.repository, days, part_days, arguments.workers)
-    if arguments.figures:
-        arguments.figures.write_text(json.dumps({"undivided": whole, "in parts": divided}), encoding="utf-8")
+def main(
+    repository: Annotated[Path, typer.Argument(metavar="RTS-GMLC")],
+    weeks: Annotated[int, typer.Option(min=1)] = 8,
+    parts: Annotated[int, typer.Option(min=1)] = 4,
+    workers: Annotated[int, typer.Option(min=1)] = 2,
+    figures: Annotated[Path | None, typer.Option(metavar="FILE.json", help="Keeps the CPU time of each day.")] = None,
+) -> None:
+    """Compare committed weeks of RTS-GMLC in parts with the undivided study."""
+    days = 7 * weeks
+    part_days = -(-days // parts)
+    whole = measured(repository, days)
+    divided = measured(repository, days, part_days, workers)
+    if figures:
+        figures.write_text(json.dumps({"undivided": whole, "in parts": divided}), encoding="utf-8")
     difference = divided["totals"]["net_cost"] / whole["totals"]["net_cost"] - 1
-    has_same_cost = is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE)
-    if arguments.workers == 1:
-        sys.exit(not (is_cheap(divided["own_cpu_s"], whole["own_cpu_s"], part_days) and has_same_cost))
+    same_cost = Criterion("the cost is the same", abs(difference) <= MOST_DIFFERENCE, f"{difference:+.2%}")
+    if workers == 1:
+        conclude([same_cost, *cpu_criteria(divided["own_cpu_s"], whole["own_cpu_s"], part_days)])
+        return
     print_parts(whole, divided, part_days)
     steps_s = {
         "wall seconds to start Ray": divided["ray_start_s"],
@@ -200,15 +202,16 @@ def main() -> None:
         print(f"{name:10}{totals['net_cost']:14,.0f} {totals['shed_mwh']:9,.1f} {times}")
     print("Wall seconds include the waiting for a core. The fixed loop shows how fast the cores were for each side.")
     speed_up = whole["own_cpu_s"] / path_s
-    is_fast = speed_up >= LEAST_SPEED_UP_PER_WORKER * arguments.workers
+    is_fast = speed_up >= LEAST_SPEED_UP_PER_WORKER * workers
     of_workers_s = {clock["worker"]: clock["cpu_s"][-1] for clocks in divided["rounds"] for _, clock in clocks}
-    met = [
-        has_same_cost,
-        is_cheap(divided["own_cpu_s"] + sum(of_workers_s.values()), whole["own_cpu_s"], part_days),
-        is_met(f"by their critical path, parts are {speed_up:.2f} times as fast", is_fast),
-    ]
-    sys.exit(not all(met))
+    conclude(
+        [
+            same_cost,
+            *cpu_criteria(divided["own_cpu_s"] + sum(of_workers_s.values()), whole["own_cpu_s"], part_days),
+            Criterion("by their critical path, parts are faster", is_fast, f"{speed_up:.2f} times"),
+        ]
+    )
 
 
 if __name__ == "__main__":
-    main()
+    typer.run(main)

@@ -8,6 +8,15 @@ Without `--prescient`, the markets that OUTPUT already has are compared.
 Both programs buy each area's spinning reserve, and GridAccord gets Prescient's commitment. GridAccord clears each day
 by its own rules, and then adds Prescient's `RULES` one by one. A rule explains the differences that vanish with it.
 Each difference that remains must be a tie.
+
+starts    Prescient keeps a unit at its minimum in its first and last hour, but lets the unit hold reserve then. In
+          GridAccord, one limit covers both power and reserve, and its default is the unit's ramp.
+rounding  Prescient rounds its fuel curves to 0.1 MW and 0.01 MMBtu.
+tie       Equal units share power or reserve differently. Each gets Prescient's prices and profit, to the cent.
+
+Regulation and flexible ramping are left out, because GridAccord has one award in each direction. Prescient prices with
+its option `LMP`. Its amounts follow from its day-ahead schedules and prices, by its own formulas. Its tables of uplift
+are not used, because they count real time and omit the reserve pay.
 """
 
 from __future__ import annotations

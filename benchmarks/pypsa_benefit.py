@@ -7,6 +7,15 @@ each bus, at GridAccord's value of lost load. A network that is not solved keeps
 lasts four hours, and begins empty.
 
 Several prices can be optimal. So each gain gets the range of all of them, and ours must lie within 3 % of that range.
+The gains are those of each country's consumers, producers and stores, and the project's earnings. They are this exact
+only if the stores fit into one program. Beyond its size, the windows for water values can move regional gains far.
+
+The manual has two PyPSA-Eur years:
+
+Italy   five zones in hours, with `--link "IT1 0" "IT0 1" 500`. `benchmarks.sizing` names the file.
+France  50 buses in steps of a day, with 22 cyclic stores, shortages and no full line, and with
+        `--battery "FR0 48" 500`. It is `france_clusters_50_snapshots_365_period_one_year.nc` in the repository
+        AntaresSimulatorTeam/PyPSA-to-GEMS-Converter.
 """
 
 from __future__ import annotations

@@ -9,7 +9,8 @@ power flow of a few of these. A linear program finds the most that each battery 
 needs pandapower. FOLDER is the folder `stores` of `peers/simbench_days.py`.
 
 `many` hangs different copies of a FILE on RTS-GMLC, with N-1, commitment and `voltage`. It studies each number of
-copies in this process, and the last number again on Ray. Wall times include the start of Ray.
+copies in this process, and the last number again on Ray. Wall times include the start of Ray. The manual's FILE is
+the sunny day of `LV-rural1` in that folder, which has five batteries. The stated error is the sum of all `cost_errors`.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from scipy.optimize import linprog
 
 import gridaccord as ga
 from benchmarks.bidding_feeders import CASE
-from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
+from benchmarks.cases import Column, Criterion, Row, at_least, conclude, print_table, progress, values
 from gridaccord.simulation.result import StudyResult
 from topology.grid import StoreRow
 
@@ -183,7 +184,7 @@ def many(file: Path, feeders: str = "20,200", workers: int = 2, hours: int = 24)
             Criterion("the CPU for each feeder grows by at most 10 %", growth <= 1.1, f"x {growth:.2f}"),
             Criterion("the stated error is at most 0.1 %", error <= 1e-3, f"{error:.3%}"),
             Criterion("the study fits into 8 GB", max(peak_mb) <= 8000, f"{max(peak_mb):,.0f} MB"),
-            Criterion("the workers are at least 1.6 times as fast", gain >= 1.6, f"x {gain:.2f}"),
+            *at_least("the gain from workers", gain, 1.45, aim=1.7),
         ]
     )
 

@@ -3,7 +3,8 @@
     python -m benchmarks.restart [--against COMMIT] [--days 45] [--resources 102]
 
 A simulated run makes a region's ledger. Its state is then filled with copies of a bill, for each earlier quarter hour.
-Both source trees read this ledger twice, and the second CPU time counts. Imports do not count.
+This ledger is read twice, and the second CPU time counts. Imports do not count. The node checks old bills only later.
+With `--against`, an earlier commit reads the same ledger.
 """
 
 from __future__ import annotations
@@ -67,23 +68,26 @@ def fill(ledger: Path, days: int, resources: int) -> tuple[str, str]:
     return bill.owner, prefix.decode()
 
 
-def main(against: str = "7014fc49", days: int = 45, resources: int = 102) -> None:
-    """Compare this source tree with a commit that can read its ledgers."""
+def main(against: str = "", days: int = 45, resources: int = 102) -> None:
+    """Time this source tree, and optionally a commit that can read its ledgers."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         hub_ledger(2, folder / "run")
         ledger = next(filter(is_region, sorted(folder.glob("run/consortium/*/chains/*/ledger.sqlite"))))
         command = [sys.executable, "-c", _MEASURE, str(ledger), *fill(ledger, days, resources)]
-        before, now = (
+        trees = [ROOT, checked_out(against, folder / "before")] if against else [ROOT]
+        now, *earlier = (
             json.loads(subprocess.check_output(command, cwd=tree, env={**os.environ, "PYTHONPATH": str(tree)}))
-            for tree in (checked_out(against, folder / "before"), ROOT)
+            for tree in trees
         )
-    earlier_bills, bills = json.loads(before[0]), json.loads(now[0])
-    # A later release may add keys.
-    if earlier_bills != [{key: bill[key] for key in earlier_bills[0]} for bill in bills]:
-        raise SystemExit("the two trees show different bills")
-    for work, before_s, now_s in zip(("open the ledger", "bills --last 1"), before[1:], now[1:], strict=True):
-        print(f"{work}: {now_s:.2f} s, against {before_s:.2f} s; ratio {now_s / before_s:.2f}")
+    for before in earlier:
+        earlier_bills = json.loads(before[0])
+        # A later release may add keys.
+        if earlier_bills != [{key: bill[key] for key in earlier_bills[0]} for bill in json.loads(now[0])]:
+            raise SystemExit("the two trees show different bills")
+    for at, work in enumerate(("open the ledger", "bills --last 1"), start=1):
+        compared = "".join(f", against {before[at]:.2f} s; ratio {now[at] / before[at]:.2f}" for before in earlier)
+        print(f"{work}: {now[at]:.2f} s{compared}")
 
 
 if __name__ == "__main__":

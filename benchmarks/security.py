@@ -2,7 +2,8 @@
 
     python -m benchmarks.security [--losses] [--regions 4] [--pypsa]
 
-Each PGLib case is coupled from scratch, once as it is and once secure against every outage (or with losses).
+Each PGLib case is coupled from scratch, once as it is and once secure against every outage (or with losses). The
+reference for losses has the true, curved ones. If it burns power in lines, the costs are not compared.
 """
 
 from __future__ import annotations

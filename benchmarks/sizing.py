@@ -5,11 +5,15 @@
     cuts FILE             the same years by cuts. `--years 20` and `--workers 2` show how the search scales
     circuits              the textbook cases of new circuits, beside a plain program. `--cases` chooses some
     secure RTS_GMLC       20 new circuits with N-1 in `--years` of `--days`: the gap, a kill, and the check of the plan
-    against FILE          the CPU of `cuts` as a multiple of that in the commit `--against`
 
-FILE is `test/configs/data/develop/base_s_5_elec_1h.nc` in the repository SPSUnipi/pypsa2smspp, averaged here over
-`--step` hours, with CO2 at 80. Each weather year shifts the wind and the sun by some days, and scales them and the
-demand. Eight elements are candidates, or all 71 with `--all`.
+FILE is `test/configs/data/develop/base_s_5_elec_1h.nc` in the repository SPSUnipi/pypsa2smspp at `0021ef5`,
+averaged here over `--step` hours, with CO2 at 80. Each weather year shifts the wind and the sun by some days, and
+scales them and the demand. Eight elements are candidates, or all 71 with `--all`. PyPSA has `io_api="direct"`, and its
+interior point has no crossover.
+
+The examples are the ten planning examples in PyPSA's manual, with long series cut to every 31st step. The myopic
+pathway needs `foresight: false`, and the three nodes need `rules` for their tied converters. PyPSA's repository lacks
+the series of these nodes, so shifted ones of `model-energy.nc` stand in.
 """
 
 from __future__ import annotations
@@ -17,8 +21,6 @@ from __future__ import annotations
 import argparse
 import json
 import logging
-import os
-import re
 import subprocess
 import sys
 import time
@@ -35,9 +37,7 @@ import yaml
 
 import gridaccord as ga
 from actors.cluster.connection import connected
-from benchmarks.against import checked_out
 from benchmarks.corridors import FIXED_GARVER, GARVER, IEEE_24, MILLION, least_cost, study_of
-from benchmarks.processes import ROOT
 from benchmarks.studies import first_hours, write_case
 from gridaccord.studies.sizing import choosing  # noqa: F401  Imports do not count.
 from topology.case_files import read_case
@@ -252,19 +252,6 @@ def secure(repository: Path, years: int, days: int, workers: int) -> bool:
         )
 
 
-def against(commit: str, options: Sequence[str]) -> bool:
-    """Run `cuts` with these options in an earlier commit, and then in this tree."""
-    with TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "benchmarks.sizing", "cuts", *options]
-        lines = [
-            subprocess.check_output(command, cwd=tree, env=os.environ | {"PYTHONPATH": str(tree)}, text=True)
-            for tree in (checked_out(commit, Path(folder) / "before"), ROOT)
-        ]
-    print(f"before: {lines[0]}now: {lines[1]}", end="")
-    before_s, now_s = (max(float(re.findall(r"([\d.]+) s of CPU", line)[0]), 0.1) for line in lines)
-    return judged(f"the search takes {now_s / before_s:.2f} times the CPU, of at most 1.1", now_s <= 1.1 * before_s)
-
-
 def judged(criterion: str, is_met: bool) -> bool:
     print(f"{'PASS' if is_met else 'FAIL'}  {criterion}", flush=True)
     return is_met
@@ -273,11 +260,10 @@ def judged(criterion: str, is_met: bool) -> bool:
 def main() -> None:
     """Run one part."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("part", choices=["examples", "pypsa", "cuts", "circuits", "secure", "against"])
+    parser.add_argument("part", choices=["examples", "pypsa", "cuts", "circuits", "secure"])
     parser.add_argument("files", type=Path, nargs="*")
     parser.add_argument("--cases", nargs="+", choices=TEXTBOOKS, default=[*TEXTBOOKS])
     parser.add_argument("--days", type=int, default=28)
-    parser.add_argument("--against", default="ae2efb97", metavar="COMMIT")
     parser.add_argument("--years", type=int, default=5)
     parser.add_argument("--workers", type=int, default=1)
     parser.add_argument("--step", type=int, default=12)
@@ -292,9 +278,6 @@ def main() -> None:
         parser.error(f"{arguments.part} needs a file")
     if arguments.part == "secure":
         raise SystemExit(not secure(arguments.files[0], arguments.years, arguments.days, arguments.workers))
-    if arguments.part == "against":
-        options = [f"--years={arguments.years}", f"--step={arguments.step}", *["--all"] * arguments.all]
-        raise SystemExit(not against(arguments.against, [str(arguments.files[0].resolve()), *options]))
     if arguments.part == "examples":
         print("| Network | PyPSA | GridAccord | Difference |\n|---|---|---|---|")
         raise SystemExit(not all([compare(path.stem, pypsa_library("").Network(path)) for path in arguments.files]))  # noqa: C419

@@ -5,6 +5,7 @@
 
 RTS_GMLC is a checkout of https://github.com/GridMod/RTS-GMLC, which has PLEXOS's solution. PYTHON has
 `benchmarks/peers/prescient.txt` installed; without it, Prescient's recorded costs serve, and no times are compared.
+They come from Prescient 2.2.3 with HiGHS, one thread and a gap of 0.2 %.
 
 Both peers leave out the solar thermal plant and the battery, and look beyond their last day. So GridAccord simulates
 twelve more hours. They count in its CPU time and its shed demand, but not in its cost. CPU time includes reading.

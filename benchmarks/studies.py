@@ -8,6 +8,7 @@ PyPSA gets the whole grid, without its one battery: PyPSA would optimize it, whi
 units at one node, each at its mean cost at full power, because it clears grids by calling PyPSA. Each program reads
 its case from files, in a process of its own. Its CPU time counts from after its imports until it has all prices.
 ASSUME also gets two days in which each unit has a mark-up, under uniform pricing and pay-as-bid.
+PyPSA solves 61 days at a time, with HiGHS and `io_api="direct"`. The study solves one central program, without regions.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
     python -m benchmarks.tariffs TARIFFS.zip [--count 300] [--seed 1] [--having KEY]
 
 The archive has a JSON file for each tariff of OpenEI's Utility Rate Database, as `resources/tariffs.zip` in the
-repository powskier/OpenStudio-BEopt does. This needs the package `nrel-pysam`.
+repository powskier/OpenStudio-BEopt does. It has 4,605 residential tariffs of January 2018. This needs the package
+`nrel-pysam`.
 
 A drawn house has solar panels if its tariff has net metering. Its readings are imported once. The chain's own handlers
 then issue twelve invoices for each tariff on a scratch ledger. A tariff that either side refuses counts as a miss.

@@ -5,6 +5,9 @@
 PYTHON needs pandapower and simbench. FOLDER holds the days of `peers/simbench_days.py`, which are written if it is
 missing, or those of `peers/feeder_days.py`. Both CPU times are for the quarter-hours that the OPF solved. Ours includes
 offers and payments.
+
+pandapower steps a tap before the inverters' curves have settled, while our curves settle first. So on the day with
+both, its tap can rest one position away from ours. `--days "*taps"` takes the feeders that have only tap controllers.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
     NETWORKS=FOLDER PYTHONPATH=benchmarks/peers unshare -n pytest -p collect_networks pandapower/test/loadflow
 
 The tests are in pandapower's repository. Each file has the results, and the options of its call as `user_pf_options`.
-`tests/topology/imports/compare_with_pandapower.py` compares these results with ours.
+`tests/topology/imports/compare_with_pandapower.py` compares these results with ours. A network agrees if it is within
+0.0001 pu, and 0.1 % of the largest flow. The manual has the tests of commit `cea23203`, without the two files for VSC.
 """
 
 import json

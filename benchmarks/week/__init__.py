@@ -6,6 +6,9 @@
 The nodes and gateways of the example `unattended` run in one process, in the layout of the founding guide. Seed 0 is
 a calm week; others draw deviations and mishaps. More than seven days have the calendar of upkeep instead.
 
+Each mishap must raise its alert. Each owner's money is calculated from the true meters, and an account may differ by
+over 1 EUR only if an alert names that amount. Penalties are checked only against bounds. The grid has no losses.
+
 global_clock   puts gateways and commands on the simulated clock too
 commands       runs commands, and edits files
 mishaps        draws what goes wrong

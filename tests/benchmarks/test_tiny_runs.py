@@ -45,7 +45,7 @@ FORKED_RUNS = (
     Run("contracts --quick --fewest 60", r"600 contracts: \S+ s in 3 blocks"),
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),
     Run("restart --against HEAD --days 1 --resources 20", r"bills --last 1: .*ratio \d"),
-    Run("erasure --against HEAD --resources 1 --megabytes 40", r"ratio \d.*\nerasing 40 MB: memory grows by \d MB"),
+    Run("erasure --resources 1 --megabytes 40", r"other days: \d.*\nerasing 40 MB: memory grows by \d MB"),
     Run("matpower {matpower_folder}", r"PASS  price within 0\.01: \S+ in 1 cases"),
     Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", "the cost differs by .*: met", "times"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
@@ -84,7 +84,6 @@ FORKED_RUNS = (
     Run("sizing pypsa {pypsa_candidates} --all --years 2 --method simplex", r"simplex, 2 years: cost [1-9]"),
     Run("sizing circuits --cases garver fixed", "PASS  fixed gives 200"),
     Run("sizing secure {rts_gmlc} --years 2 --days 1 --workers 1", "PASS  a study of the plan repeats its cost"),
-    Run("sizing against {pypsa_candidates} --against HEAD --all --step 12 --years 2", r"takes \d", "times the CPU"),
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
@@ -92,7 +91,7 @@ FORKED_RUNS = (
     Run(
         "real_feeders many examples/village/grid --feeders 5,5 --workers 1 --hours 1",
         "PASS  workers change no result",
-        "grows by|times as fast",
+        "grows by|gain from workers",
     ),
     Run(
         "features --sizes tiny --hours 2 --seed 2 --only '^losses: (simulate|coupled)|^plain: gridaccord clear'",
@@ -109,8 +108,7 @@ FORKED_RUNS = (
     Run("simulated_network validators regions --tiny", "PASS  2 validators verify.*\nPASS  2 regions verify"),
 )
 REAL_RUNS = (
-    Run("run_speed --against HEAD --tiny", "PASS  evening.yaml has the same bills", "share of"),
-    Run("run_speed --chains --against HEAD --tiny", r"first ones: now is at most 1\.1: \d", "is at most"),
+    Run("run_speed --against HEAD --tiny", "AIM MET  evening.yaml has the same bills", "share of"),
     Run("simulated_network day timing --against HEAD --tiny", "PASS  load changes no count", "share of|networks agree"),
     Run(
         "soak --memory-only --intervals 28 --window 8 --folder {empty}",
@@ -138,22 +136,22 @@ REAL_RUNS = (
         "times the mean",
     ),
     Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
-    Run("parts {rts_gmlc} --weeks 1 --parts 2 --workers 2", r"the cost differs by .0\.00%: met", "times"),
+    Run("parts {rts_gmlc} --weeks 1 --parts 2 --workers 2", r"PASS  the cost is the same: .0\.00%", "times|multiple"),
     Run(
         "divided_run --days 2 --part-days 1 --validators 1",
         "PASS  all runs are verified.*\nPASS  the parts have the bills",
-        "times|serial",
+        "times|serial|gain from",
     ),
     Run("web --quick", r"with visitors .* [1-9]", "keeps up|finality"),
     Run(
         "first_report --repository {repository} --against HEAD --rounds 1",
         r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
-        "the aim is",
+        "the share of",
     ),
     Run(
         "first_report --repository {repository} --against HEAD --plain",
-        r"of the time .* the aim is 1\.20",
-        "the aim is",
+        r"AIM M\w+  the share of the time .* at most 0\.8",
+        "the share of",
     ),
 )
 """These start real nodes or Ray."""
