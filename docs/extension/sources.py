@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = "source"
-PAGES = {"CONTRIBUTING.md": "docs/contributing.md", "benchmarks/README.md": "docs/benchmarks.md"}
+PAGES = {"CONTRIBUTING.md": "docs/contributing.md"}
 """The files that the site shows in place of an empty page."""
 _RELATIVE_LINK = re.compile(r"(?<=\]\()[\w./-]+(?=[#)])")
 _BEFORE_SPHINX = 100
