@@ -78,7 +78,7 @@ MEMBERS = {
 }
 """The public members of the classes that also have internal ones. Any other class shows all its members."""
 _CONSTRUCTED = """Battery Branch Bus BusData Case Client Column CostRow Ed25519Signer FlowBased Grid GridError Home
-    KeyClaim Limits MeterBatch Module Ratings Resource SeriesRow Settlement Study UnitOffer Withheld Zonal"""
+    KeyClaim Limits MeterBatch Module Ratings Rejected Resource SeriesRow Settlement Study UnitOffer Withheld Zonal"""
 """The classes whose objects users create. They only receive the others."""
 _PACKAGES = ("actors", "coordinator", "gridaccord", "topology")
 _WIDTH = 100

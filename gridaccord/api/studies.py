@@ -80,7 +80,7 @@ class Study:
         """`source` is a path of a scenario or case, a `Scenario`, a `Case`, a PyPSA network, data frames, or a graph.
 
         The study covers the first `hours`. It adds `stores` to the devices. Any key of a scenario, such as `seed=2`,
-        replaces the source's value. Raises GridAccordError.
+        replaces the source's value. A case without series has one hour by default. Raises GridAccordError.
         """
         if isinstance(source, str | PathLike) and Path(source).suffix.lower() in (".yaml", ".yml"):
             source = read_scenario(source)

@@ -117,7 +117,8 @@ class StudyResult:
     costs: pd.DataFrame = field(repr=False)
     """The true cost of each unit and store."""
     profits: pd.DataFrame = field(repr=False)
-    """The payments of each unit and store, less its true cost."""
+    """The payments of each unit and store, less its true cost, plus the value of its served bids. It lacks
+    `stored_value`. A day's starts and uplift count in its last interval."""
     stored: pd.DataFrame = field(repr=False)
     """The energy in each store at the end of the interval, in MWh."""
     strategies: Mapping[Owner, object] = field(repr=False)
