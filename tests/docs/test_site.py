@@ -59,7 +59,7 @@ FIELD_WORDS = (
 HISTORY = re.compile(
     rf"(?<!ASSUME )(?<![\d.])(?!{re.escape(VERSION)})0\.\d+\.0\b(?!\.\d)"
     r"|\b(?:protocol|before|since|until|from|needs) version \d+\b(?!\.\d)"
-    r"|\b(?:earlier|older) releases\b",
+    r"|(?<!all )\b(?:earlier|older) releases\b",
     re.IGNORECASE,
 )
 """Words that compare the product with an earlier release. Such sentences belong in the changelog, or in `spec/`."""
@@ -147,6 +147,7 @@ def test_the_manual_tells_no_history_of_releases() -> None:
         ("Earlier releases rounded it.", True),
         (f"Release {VERSION} listens on 127.0.0.1, or on 0.0.0.0.", False),
         ("The node signals the next protocol version.", False),
+        ("Each release opens the data of all earlier releases.", False),
     ],
 )
 def test_history_is_recognized(text: str, is_history: bool) -> None:
