@@ -27,8 +27,8 @@ ANNOUNCED = {
     "guides/investments": {"series-replaced": "They replace the case's series of `breeze`"},
     "guides/feeders": {},
     "guides/python": {r"trust\.py.*stored-value-estimate": "an inexact result gives a `StudyWarning`"},
-    "guides/clusters": {},
-    "examples/expansion/README": {},
+    "guides/clusters": {"unused-actual-values": "leaves the example's `actual.csv` unused"},
+    "examples/expansion/README": {"n-1-only-branches|no-emergency-rating": "Two warnings say"},
     "examples/tie_line/README": {r"rest on only \d+ samples": "With only 50 samples, the commands warn"},
 }
 """For each page on studies, the patterns of its warnings, with the words that announce them."""
