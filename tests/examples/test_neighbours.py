@@ -10,7 +10,12 @@ import pytest
 pytestmark = pytest.mark.slow
 
 WALK = ["examples/street/README"]
-ANNOUNCED = {}
+ANNOUNCED = {
+    "tolerates no fault": "`init` warns that two validators survive no failure",
+    "cleared its last interval without the other regions": "get the suspension price, and raise an alert",
+    "has a schedule for house5": "`bills` fails until the first hour has its schedule",
+    "contract-energy-unsure|contract-not-cleared": "Its strict folder issues nothing until the last hour is billed",
+}
 
 
 @pytest.mark.processes
