@@ -16,6 +16,7 @@ ANNOUNCED = {
     "has had no schedule since 2025": "the nodes alert that they have had no schedule",
     "cleared its last interval without the other regions": "each region clears without the other",
     "meter not read|no reading came from|offers not opened|has no offer for|estimated": "may miss a gate or a reading",
+    r"the gate of the interval at \d+ s is closed|were not opened": "may miss a gate",
 }
 
 
