@@ -38,7 +38,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.units import W_PER_MW
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs/explanation/offer-to-payment.md"
+PAGE = ROOT / "docs/how-it-works.md"
 DIAGRAM = ROOT / "docs/offer-to-payment.svg"
 TABLES = ("payment-offer", "payment-coupling", "payment-transfer", "payment-bill", "payment-accounts")
 _UNIT = "unit-steam"
@@ -266,7 +266,7 @@ def _table(hour: Hour, steps: Sequence[Taken], name: str) -> Iterator[str]:
             file = Path(function.__code__.co_filename).resolve().relative_to(ROOT).as_posix()
             block = f"{taken.chain}: `{taken.name.split()[0]}`"
             said = text if isinstance(text, str) else text(hour, taken)
-            yield f"| {number} | {block} | {said} | [`{function.__name__}`](../../{file}) |"
+            yield f"| {number} | {block} | {said} | [`{function.__name__}`](../{file}) |"
 
 
 def _accounts(hour: Hour) -> Iterator[str]:

@@ -36,28 +36,21 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 _WITH_READMES = ("actors", "coordinator", "examples", "gridaccord", "tests", "topology")
 _READMES = [file for folder in _WITH_READMES for file in (ROOT / folder).rglob("README.md")]
-_FILES = [*DOCS.rglob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+_FILES = [*DOCS.rglob("*.md"), *(ROOT / "spec").glob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
 PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
 WALKS = [
     ["README"],
     ["reference/diagnostics"],
-    ["guides/secure-dispatch"],
-    ["guides/zones"],
-    ["guides/bidding-feeders"],
-    ["guides/own-grid"],
-    ["guides/adequacy"],
-    ["guides/sizing"],
-    ["guides/several-machines"],
-    ["guides/faults"],
-    ["guides/consortium"],
-    ["guides/market-interval", "guides/openadr", "guides/meters", "guides/contracts"],
-    ["guides/neighbours"],
-    ["guides/parties"],
-    ["guides/pay"],
-    ["guides/approvers"],
-    ["guides/operate"],
-    ["examples/unattended/README"],
+    ["guides/grid"],
+    ["guides/units"],
+    ["guides/investments"],
+    ["guides/feeders"],
+    ["guides/python"],
+    ["guides/clusters"],
+    ["examples/expansion/README"],
+    ["examples/tie_line/README"],
+    ["gridaccord/fault_injection/README"],
 ]
 """Pages that are read one after another, in the same folder. The modules in `tests/examples` walk the other pages."""
 
@@ -153,7 +146,8 @@ def walk(
     for name in sorted(PACKAGES.keys() & {word for step in steps if step.runs for word in step.text.split()}):
         program(name)
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))
-    examples = {path: path.read_text(encoding="utf-8") for path in (folder / "examples").rglob("*.yaml")}
+    with_ports = [path for kind in ("yaml", "sh") for path in (folder / "examples").rglob(f"*.{kind}")]
+    examples = {path: path.read_text(encoding="utf-8") for path in with_ports}
     texts = [*(step.text for step in steps), *examples.values()]
     ports = sorted({port for text in texts for port in _ADDRESS.findall(text)})
     free = dict(zip(ports, map(str, free_ports(len(ports))), strict=True))

@@ -15,12 +15,16 @@ import numpy as np
 
 from coordinator.ledger.formats.merkle import MerkleTree
 from coordinator.market.coupling.wire import integers, to_fine
+from coordinator.market.losses import coarse
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.layout import GroupNetwork
 from coordinator.market.tree.messages import FACTOR_TYPE, Certified, digest
 from coordinator.market.tree.public import PublicTree
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
+
+_ROW_BITS = 32
+"""Each validator computes the rows itself. With fewer digits than a float has, all machines get the same ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +77,7 @@ class StandIn:
             yield pb.Flowgate(
                 region=self.member,
                 branch=whole.tie_ids[tie],
-                row_fine=to_fine(row).tolist(),
+                row_fine=coarse(to_fine(row), np.ones(len(row), np.bool_), _ROW_BITS).tolist(),
                 flow_min_w=whole.tie_flow_min_w.item(tie),
                 flow_max_w=whole.tie_flow_max_w.item(tie),
             )
