@@ -30,16 +30,10 @@ EXCEPTIONS = (
     ("README", "form", "needs a Ray cluster; tests/gridaccord/simulation/test_on_ray.py runs it"),
     ("README", "form", "installs the project and starts these tests"),
     ("tutorial", "form", "installs the project"),
-    ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
-    *[("guides/many-feeders", "form", "needs SimBench and minutes; test_many_feeders.py runs a small version")] * 6,
-    ("guides/several-machines", "form", "starts Ray on several machines"),
-    ("guides/several-machines", "form", "sweeps on these machines"),
-    ("guides/keys", "form", "asks for PINs; tests/gridaccord/backup/test_safe_keys.py makes such tokens"),
-    ("guides/mirror", "form", "needs two machines; tests/gridaccord/backup/test_mirror.py makes a mirror"),
-    ("guides/mirror", "form", "needs a lost machine; tests/gridaccord/backup/test_failover.py promotes a mirror"),
-    ("guides/experiments", "form", "makes twelve runs; tests/examples/test_validators.py simulates them"),
-    ("explanation/measurements", "form", "the whole benchmarks take hours"),
-    ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),
+    *[("guides/feeders", "form", "needs SimBench and minutes; test_many_feeders.py runs a small version")] * 2,
+    ("guides/clusters", "form", "starts Ray on several machines"),
+    ("guides/clusters", "form", "sweeps on these machines"),
+    ("guides/members", "form", "asks for PINs; tests/gridaccord/backup/test_safe_keys.py makes such tokens"),
 )
 """The page, the mark and the reason of each block that does not run in every environment."""
 READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
