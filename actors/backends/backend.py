@@ -37,6 +37,9 @@ class Backend(Protocol):
     async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
         """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
 
+    async def hurry(self, organization: str) -> None:
+        """Tell an organization's nodes that no further interval follows. Leave out nodes that do not run."""
+
     async def heights(self, organization: str) -> dict[str, int]:
         """Return the height of each ledger of an organization, by chain. Leave out nodes that do not run."""
 

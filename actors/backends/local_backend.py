@@ -98,6 +98,11 @@ class LocalBackend:
         for node in self._nodes_of(organization):
             node.impair(delays_s)
 
+    async def hurry(self, organization: str) -> None:
+        """Tell an organization's nodes that no further interval follows. Leave out nodes that do not run."""
+        for node in self._nodes_of(organization):
+            node.hurry()
+
     async def heights(self, organization: str) -> dict[str, int]:
         """Return the height of each ledger of an organization, by chain. Leave out nodes that do not run."""
         return {chain: height for node in self._nodes_of(organization) for chain, height in node.heights().items()}

@@ -378,6 +378,12 @@ class RayBackend:
         """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
         await self._tell(self._processes_of(organization), "impair", delays_s)
 
+    async def hurry(self, organization: str) -> None:
+        """Tell an organization's nodes that no further interval follows. Leave out nodes that do not run."""
+        for process in self._processes_of(organization):
+            with suppress(*_GONE):
+                await self._machines[process].wait(self._validators[process].hurry.remote())
+
     async def heights(self, organization: str) -> dict[str, int]:
         """Return the height of each ledger of an organization, by chain. Leave out nodes that do not run."""
         heights: dict[str, int] = {}

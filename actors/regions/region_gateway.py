@@ -67,7 +67,7 @@ _DONE_BEFORE = ("gate_closed", "not_sealed")
 """Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
 _STANDSTILL_S = 180.0
 """A run ends with an error if a chain makes no block for this long."""
-_LOOK_S = 0.2
+_LOOK_S = 0.1
 _OVERDUE_S = 10.0
 """While a schedule is missing, the gateway asks its node for the reason at these intervals."""
 

@@ -110,6 +110,11 @@ class RunningNode(ABC):
         """Delay the node's messages to these organizations. An infinite delay cuts the link."""
         self._loop.call_soon_threadsafe(self._node.impair, delays_s)
 
+    def hurry(self) -> None:
+        """Let transactions wait no longer for the blocks of a further interval."""
+        if not self.has_ended:
+            self._loop.call_soon_threadsafe(self._node.hurry)
+
     async def serve(self) -> None:
         """Run the node in the current event loop, until it is stopped."""
         self._loop = asyncio.get_running_loop()

@@ -70,6 +70,10 @@ class ValidatorHost:
         """Delay the node's messages to these organizations. An infinite delay cuts the link."""
         self._node.impair(delays_s)
 
+    def hurry(self) -> None:
+        """Let transactions wait no longer for the blocks of a further interval."""
+        self._node.hurry()
+
     def stop(self) -> None:
         """Stop the node and close its ledgers."""
         asyncio.run(self.close())

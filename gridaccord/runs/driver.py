@@ -388,10 +388,12 @@ class Driver:
     async def _finish(self, count: int, heights: Mapping[str, int]) -> None:
         """Wait until the first `count` intervals are billed and settled, on the ledgers of all organizations."""
         last = self._run.intervals[count - 1]
-        await self._end_previous()
-        await self._network.enter(count)
-        await self._bills(last, heights)
-        await self._settlement(last)
+        # Lingering saves blocks, and costs no real time on a simulated computer.
+        with _started(map(self._backend.hurry, () if runtime().is_simulated else self._run.validators)):
+            await self._end_previous()
+            await self._network.enter(count)
+            await self._bills(last, heights)
+            await self._settlement(last)
         await self._network.catch_up()
 
     async def _settlement(self, last: Interval) -> None:

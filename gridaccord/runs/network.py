@@ -22,6 +22,8 @@ from gridaccord_base.text import some_of, suggestion
 
 CATCH_UP_S = 30.0
 _LOOK_S = 0.2
+_FIRST_LOOK_S = 0.05
+"""The pause between two looks at nodes that seem to be at rest. Busy nodes get the longer one."""
 _PARTING = (FaultKind.PARTITION, FaultKind.SILENT)
 
 
@@ -171,13 +173,15 @@ class Network:
         names = self._committees.validators
         seen = set[tuple[bool, ...]]()
         idle_looks = 0
+        look_s = _FIRST_LOOK_S
         with suppress(TimeoutError):
             async with asyncio.timeout(self._catch_up_s) as deadline:
                 while idle_looks < 2:
                     await self.catch_up()
-                    await asyncio.sleep(_LOOK_S)
+                    await asyncio.sleep(look_s)
                     are_busy = tuple(await asyncio.gather(*map(self._backend.has_due_work, names)))
                     idle_looks = 0 if any(are_busy) else idle_looks + 1
+                    look_s = _FIRST_LOOK_S if idle_looks else _LOOK_S
                     if are_busy not in seen:
                         seen.add(are_busy)
                         deadline.reschedule(asyncio.get_running_loop().time() + self._catch_up_s)

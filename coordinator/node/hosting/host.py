@@ -335,6 +335,11 @@ class ChainHost:
         """Let a chain that waits for its witnesses or the check of the clock look again."""
         self._wake.set()
 
+    def hurry(self) -> None:
+        """Let transactions linger only for a moment from now on. The chain must be open."""
+        self._lingering.hurry()
+        self._report_waiting()
+
     def present(self, keys: Iterable[bytes], connected: Container[bytes]) -> set[bytes]:
         """Return those of these keys whose nodes vote now, or could if they had a seat."""
         state = self.execution.delivered

@@ -34,6 +34,8 @@ from coordinator.settings.chains import Pace
 
 LINGER_S = 0.5
 """The longest time for which a transaction waits for others, unless a statement is certain to follow."""
+HURRIED_S = 0.05
+"""The same time after `hurry`. It is just enough for the transactions that one block causes on other nodes."""
 PATIENT_DELAYS = 12
 """If a statement is certain to follow, a transaction waits for the heartbeat, but at most this many network delays.
 
@@ -69,6 +71,11 @@ class Lingering:
         self._pace = pace
         self._statement_s = -math.inf
         self._seen: dict[Transaction, _Seen] = {}
+        self._linger_s = LINGER_S
+
+    def hurry(self) -> None:
+        """Wait only a moment from now on, because no further interval will bring blocks to share."""
+        self._linger_s = HURRIED_S
 
     def wait_s(self, view: View, waiting: Iterable[SignedTransaction], now_s: float) -> float | None:
         """Return the seconds until the next call: 0 if the transactions need a block now, or None if there are none."""
@@ -84,7 +91,7 @@ class Lingering:
         if now_s < patient_until_s and (regions or self._awaits_statement(view)):
             return min(LINGER_S, patient_until_s - now_s)
         since_s = min(one.since_s for one in lingering)
-        return 0.0 if now_s - self._statement_s > CLEARING_S else max(0.0, since_s + LINGER_S - now_s)
+        return 0.0 if now_s - self._statement_s > CLEARING_S else max(0.0, since_s + self._linger_s - now_s)
 
     def _lingering(self, view: View, waiting: Iterable[SignedTransaction], now_s: float) -> list[_Seen] | None:
         """Return the waiting transactions, or None if one of them cannot linger."""

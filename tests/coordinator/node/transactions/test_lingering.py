@@ -17,7 +17,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.proofs.proofs import decode_event_proof
-from coordinator.node.transactions.lingering import CLEARING_S, FEW_READINGS, LINGER_S, Lingering
+from coordinator.node.transactions.lingering import CLEARING_S, FEW_READINGS, HURRIED_S, LINGER_S, Lingering
 from coordinator.settings.chains import Pace
 from protos.gridaccord.v1.ledger_pb2 import ReadingsCommitment
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
@@ -128,6 +128,16 @@ def test_proofs_of_payments_wait_only_while_the_market_clears(steps: dict[Step, 
     proof = [at.other("escrow_receipt")]
     assert [at.wait_s(rule, waiting) for waiting in (proof, at.statements, [], proof)] == [0, 0, None, LINGER_S]
     assert [at.wait_s(rule, waiting, CLEARING_S + 1) for waiting in ([], proof)] == [None, 0]
+
+
+def test_after_the_last_interval_a_proof_waits_only_a_moment(steps: dict[Step, HubStep]) -> None:
+    at = steps[Step.DECISION]
+    rule = Lingering(is_hub=True)
+    proof = [at.other("escrow_receipt")]
+    assert [at.wait_s(rule, waiting) for waiting in (at.statements, proof)] == [0, LINGER_S]
+    rule.hurry()
+    assert at.wait_s(rule, proof) == pytest.approx(HURRIED_S, abs=1e-6)
+    assert at.wait_s(rule, proof, HURRIED_S) == 0
 
 
 @pytest.mark.slow
