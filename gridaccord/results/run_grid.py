@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import GRID_CHANGE, GRID_EVENT, RegionIntervals
@@ -24,7 +25,6 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.bound_files import checked_files
-from coordinator.node.setup.founding.documents import Spread
 from coordinator.node.setup.home import GRID, INTERCONNECTION
 from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_own_grid, read_terms
 from gridaccord.audit.ledger_blocks import kept_blocks
@@ -41,6 +41,9 @@ from gridaccord.results.whole_grid import numbered_together
 from topology.dc import DcNetwork
 from topology.region_files import read_region
 from topology.regions import RegionGrid, cut_network
+
+if TYPE_CHECKING:
+    from coordinator.node.setup.founding.documents import Spread
 
 
 @dataclass(frozen=True, slots=True)

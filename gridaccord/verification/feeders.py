@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -16,7 +17,6 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.errors import CertificateError
 from coordinator.market.feeders.bid import verify_division
 from coordinator.market.sites import price_at_sites
-from gridaccord.results.collect import RunRecord
 from gridaccord.results.feeder_outcome import Divided, FeederRecord
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
@@ -25,6 +25,9 @@ from gridaccord.verification.verdict import Check
 from gridaccord_base.text import some_of
 from topology.grid import feeder_resource, offering_site
 from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    from gridaccord.results.collect import RunRecord
 
 _PRICE_EUR_PER_MWH = 1e-3
 """Validators and this check solve for the prices on their own, from prices at the head in whole micro-units."""

@@ -6,6 +6,7 @@ The checks work on the whole grid and its power flow. They do not rely on what t
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -20,7 +21,6 @@ from coordinator.market.near_bounds import own_tolerance_w
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.outages import OutageFactors, OutageLimits
 from coordinator.market.voltages import Voltages
-from gridaccord.results.collect import RunRecord
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.tables import ROOM_OF, Row
 from gridaccord.verification.room import wrong_payments
@@ -29,6 +29,9 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import RESISTANCE_BITS, DcNetwork
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    from gridaccord.results.collect import RunRecord
 
 _LOSS_SHARE = 0.02
 _PRICED = 1 << PRICE_BITS

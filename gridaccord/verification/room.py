@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -18,7 +18,6 @@ from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS
 from coordinator.market.outages import with_factors_of_shares
 from coordinator.scheduling.pricing.settlement import feeder_room_costs
 from coordinator.scheduling.pricing.sold_power import SoldPower
-from gridaccord.results.collect import RunRecord
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.verification.transfer_rules import sold_tie_flows_w
@@ -27,6 +26,9 @@ from topology.grid import TERMINAL, is_stated_loss, terminal_site
 from topology.lost_infeed import with_splits
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    from gridaccord.results.collect import RunRecord
 
 _ROUNDING_W = 4
 _FACTOR_MISS = 2**FACTOR_BITS * 1e-6
