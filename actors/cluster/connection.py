@@ -41,6 +41,8 @@ _SEVERAL_MACHINES = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
 """Sets `ENABLE_RAY_CLUSTER` in the processes that Ray starts, on Linux too."""
 _WITHOUT_STATISTICS = {"enable_metrics_collection": False, "event_stats": False, "task_events_report_interval_ms": 0}
 """A local cluster has no dashboard that could show them."""
+_WITHOUT_WAITING = {"prestart_worker_first_driver": False}
+"""Otherwise `ray.init` returns only after each core's worker has imported Ray. The driver has other work meanwhile."""
 _AUTH_MODE = "RAY_AUTH_MODE"
 _TOKEN_LOADER = "ray._raylet.AuthenticationTokenLoader.instance"
 _ANSWER_S = 10.0
@@ -72,8 +74,9 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
             _without_monitors(),
             _as_batch_job(),
         ):
+            settings = _WITHOUT_STATISTICS | _WITHOUT_WAITING
             # If Ray finds a TPU, it asks the cloud's metadata service about it.
-            _start(chosen, num_cpus=own_cpus, resources={"TPU": 0}, _system_config=dict(_WITHOUT_STATISTICS))
+            _start(chosen, num_cpus=own_cpus, resources={"TPU": 0}, _system_config=settings)
         return
     _read_environment()  # An earlier local cluster has left its demand for a token in Ray's settings.
     _check_token_modes(head)
