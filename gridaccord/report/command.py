@@ -42,7 +42,7 @@ from gridaccord.report.totals import total_texts, totals_json, trade_texts
 from gridaccord.results.collect import MANIFEST, write_record
 from gridaccord.results.overview import run_overview
 from gridaccord.results.performance import write_performance
-from gridaccord.results.production import trusted_market
+from gridaccord.results.production import reading_inputs_once, trusted_market
 from gridaccord.results.table_files import FOLDER, StoredTables
 from gridaccord.runs import codes
 from gridaccord.runs.run_folder import COMPLETE, RunFolder
@@ -188,7 +188,7 @@ def create_report(
     record = examined.record
     restore_tables(run)  # The tables that a killed report has set aside may be final.
     is_building = not has_final_tables(run, len(record.hub.ended))
-    with ExitStack() as afterwards, tables_kept(run) as counts:
+    with reading_inputs_once(), ExitStack() as afterwards, tables_kept(run) as counts:
         counts |= write_record(record, examined.rows) if is_building else {}
         verification = verify_record(record, auditors, DayTasks(show_progress, workers), examined)
         counts |= write_verification(run, verification)

@@ -7,11 +7,13 @@ their emissions, and the forecasts.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import replace
+from functools import wraps
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -43,6 +45,37 @@ from topology.varying import Emissions, of_network, varied_grid
 
 Costs = Mapping[tuple[Interval, str], Curve]
 """True costs by interval and resource, for units whose offers may differ from their costs."""
+_READ = ContextVar[dict[tuple[object, Path], Any] | None]("inputs", default=None)
+
+
+@contextmanager
+def reading_inputs_once() -> Iterator[None]:
+    """Keep the scenario, the case and the market of a run within a `with` block. Many parts of a report need them."""
+    token = _READ.set({})
+    try:
+        yield
+    finally:
+        _READ.reset(token)
+
+
+def _kept[Input](read: Callable[[Path], Input]) -> Callable[[Path], Input]:
+    @wraps(read)
+    def kept(run: Path) -> Input:
+        known = _READ.get()
+        if known is None:
+            return read(run)
+        if (read, run) not in known:
+            known[read, run] = read(run)
+        found: Input = known[read, run]
+        return found
+
+    return kept
+
+
+@_kept
+def _scenario(run: Path) -> Scenario | None:
+    path = run / "scenario.yaml"
+    return read_scenario(path) if path.is_file() else None
 
 
 def true_costs(run: Path) -> Costs | None:
@@ -50,10 +83,8 @@ def true_costs(run: Path) -> Costs | None:
 
     Return None if the scenario is missing or has changed. A run that has not stored its case needs its files too.
     """
-    path = run / "scenario.yaml"
-    if not path.is_file():
+    if (scenario := _scenario(run)) is None:
         return None
-    scenario = read_scenario(path)
     if not (scenario.strategies or scenario.chp_plants or scenario.day_ahead):
         return {}
     with _unless_refused(run):
@@ -74,8 +105,7 @@ def _trusted(run: Path) -> Scenario | None:
 
     It lacks the user-defined stores, which have no costs, and would run code from a folder that may be untrusted.
     """
-    path = run / "scenario.yaml"
-    if not (path.is_file() and RunFolder(run).is_of(scenario := read_scenario(path))):
+    if (scenario := _scenario(run)) is None or not RunFolder(run).is_of(scenario):
         return None
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
@@ -90,6 +120,7 @@ class _Inputs(NamedTuple):
     choices: Choices
 
 
+@_kept
 def _inputs(run: Path) -> _Inputs | None:
     with _unless_refused(run):
         if (scenario := _trusted(run)) and (choices := stored_choices(RunFolder(run))):
@@ -97,16 +128,13 @@ def _inputs(run: Path) -> _Inputs | None:
     return None
 
 
-def _market(run: Path, inputs: _Inputs) -> ScenarioMarket | None:
-    with _unless_refused(run):
-        return market_of(inputs.scenario, inputs.case, choices=inputs.choices, with_plans=False)
-    return None
-
-
+@_kept
 def trusted_market(run: Path) -> ScenarioMarket | None:
     """Return the market of a run without its fleets, or None if its files are missing or have changed."""
-    inputs = _inputs(run)
-    return _market(run, inputs) if inputs else None
+    if inputs := _inputs(run):
+        with _unless_refused(run):
+            return market_of(inputs.scenario, inputs.case, choices=inputs.choices, with_plans=False)
+    return None
 
 
 def has_nameplates(run: Path) -> bool:
@@ -127,7 +155,7 @@ class RunCase:
         if inputs:
             emissions = Emissions(inputs.case)
             if inputs.scenario.day_ahead or emissions.usual_t_per_mwh or emissions.stores:
-                self._market = _market(run, inputs)
+                self._market = trusted_market(run)
                 self.is_known = self._market is not None
         self._ahead = as_sold(self._market) if self._market else None
         self._changes = {one.start_s: one.changes for one in self._ahead.intervals} if self._ahead else {}
