@@ -81,8 +81,14 @@ class _NodeActor(NamedTuple):
 class RayBackend:
     """A `Backend` with Ray actors for validators, gateways and fleets. Ray restarts killed actors."""
 
-    def __init__(self, cluster: Cluster, logs: Path, killed: Collection[str] = ()) -> None:
-        """The nodes of the organizations in `killed` share no process, so that `kill_validators` harms only them."""
+    def __init__(
+        self, cluster: Cluster, logs: Path, killed: Collection[str] = (), on_start: Callable[[], object] = lambda: None
+    ) -> None:
+        """The nodes of the organizations in `killed` share no process, so that `kill_validators` harms only them.
+
+        `on_start` is called once the nodes have opened their ledgers.
+        """
+        self._on_start = on_start
         self._killed = killed
         self._cluster = cluster
         self._logs = logs
@@ -164,6 +170,7 @@ class RayBackend:
         opening_s = _OPENING_S_PER_METER * sum(len(part.meter_keys) for part in parts)
         opening_s += _OPENING_S_PER_NEIGHBOUR * max(len(actor.nodes) - 1 for actor in self._node_actors)
         await self._opened(time.monotonic() + opening_s)
+        self._on_start()
         return {part.region: cast("RegionGateway", self._region(part, sites.get(part.region))) for part in parts}
 
     def _node_groups(self, cpus: Mapping[str, float]) -> dict[str, list[list[ProcessId]]]:

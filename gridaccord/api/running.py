@@ -13,6 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, nullcontext, redirect_stdout, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC
+from functools import partial
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -47,6 +49,8 @@ if TYPE_CHECKING:
     from gridaccord.verification.verdict import Verification
 
 _PLANNING = "the areas first decide which units run"
+_OF_THE_REPORT = ("gridaccord.report.command", "scipy.optimize")
+"""NetworkX imports the second only when it draws the grid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,12 +166,12 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     require_posix()
     from gridaccord.api.run_start import ready_to_resume
-    from gridaccord.report.command import create_report
     from gridaccord.runs.run_folder import RunFolder
-    from gridaccord.verification.ac import check_ac_inputs
     from gridaccord.verification.audits import Auditors
 
     if ac:
+        from gridaccord.verification.ac import check_ac_inputs
+
         check_ac_inputs(given.held_case or given.case)
     folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
     listener = listener or RunListener()
@@ -186,6 +190,8 @@ def run(
         given = ready_to_resume(folder, given, listener.say) if resume else keeping_rules(given, on_chains=True)
         backend, processes = stack.enter_context(_backend(given, folder, in_process, listener))
         _run_intervals(given, folder, resume, backend, processes, listener, auditors)
+        from gridaccord.report.command import create_report
+
         verification, _ = create_report(folder.path, listener.say, ac, auditors, processes, member)
         return _result(given, folder, verification, listener, member)
 
@@ -268,8 +274,11 @@ def _backend(
     from actors.backends.ray_backend import RayBackend
 
     kills = (fault for fault in scenario.faults if fault.kind is FaultKind.KILL_VALIDATORS)
-    backend = RayBackend(scenario.cluster, folder.logs, [fault.validators for fault in kills if fault.validators])
-    with ExitStack() as stack:
+    killed = [fault.validators for fault in kills if fault.validators]
+    with ThreadPoolExecutor(1, "imports") as importing, ExitStack() as stack:
+        # Once the nodes run, this process mostly waits: for the solver of the first plan, and then for them.
+        load_report = partial(importing.map, import_module, _OF_THE_REPORT)
+        backend = RayBackend(scenario.cluster, folder.logs, killed, load_report)
 
         def start() -> list[Worker]:
             with redirect_stdout(sys.stderr):
