@@ -11,6 +11,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import redirect_stdout
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
+from itertools import cycle
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
@@ -104,6 +105,15 @@ class Workers:
                 on_progress(len(results))
         return [results[number] for number in range(len(tasks))]
 
+    def begin[Result](self, tasks: Sequence[Task[Result]]) -> list[Callable[[], Result]]:
+        """Deal the tasks to the workers of this machine. Return a function for each, which waits for its result."""
+
+        def result(task: Task[Result], worker: Worker, future: Future[Result]) -> Result:
+            return future.result() if self._has_succeeded(future, worker) else task.run_here()
+
+        dealt = zip(tasks, cycle(worker for worker in self.started() if worker.is_local))
+        return [cache(partial(result, task, worker, task.send_to(worker))) for task, worker in dealt]
+
     def _on_workers[Result](self, tasks: Sequence[Task[Result]]) -> Iterator[tuple[int, Result]]:
         """Give each idle worker the first task that it may have. Yield the number and result of those that succeed."""
         idle = sorted(self.started(), key=lambda worker: not worker.is_local)
@@ -123,15 +133,20 @@ class Workers:
                 ended = wait(running, return_when=FIRST_COMPLETED).done
             for future in ended:
                 number, worker = running.pop(future)
-                error = future.exception()
-                if error is None:
+                if self._has_succeeded(future, worker):
                     idle.append(worker)
                     yield number, future.result()
-                elif worker.is_local and isinstance(error, (GridAccordError, OSError)):
-                    raise error
-                else:
-                    # The machine may be lost. If the files are at fault, the error comes again with their real paths.
-                    self._say(f"a worker on {worker.host} has failed, so this process does its task: {error!r:.200}")
+
+    def _has_succeeded(self, future: Future[Any], worker: Worker) -> bool:
+        """Wait for a task. Raise its error if this process would meet it too."""
+        with redirect_stdout(sys.stderr):
+            error = future.exception()
+        if worker.is_local and isinstance(error, (GridAccordError, OSError)):
+            raise error
+        if error is not None:
+            # The machine may be lost. If the files are at fault, the error comes again with their real paths.
+            self._say(f"a worker on {worker.host} has failed, so this process does its task: {error!r:.200}")
+        return error is None
 
     def _may_have(self, worker: Worker, task: Task[Any]) -> bool:
         if worker.is_local or task.organizations is None:

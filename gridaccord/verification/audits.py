@@ -9,7 +9,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -22,8 +22,8 @@ from gridaccord.audit.errors import RunError
 from gridaccord.audit.run_ledgers import ChainFile
 from gridaccord.runs import audit_worker
 
-Audits = dict[str, Future[AuditReport]]
-"""The audits that are running, by chain. `result()` raises RunError if a ledger could not be read at all."""
+Audits = Mapping[str, Callable[[], AuditReport]]
+"""For each chain, a function that waits for its audit. It raises RunError if the ledger could not be read at all."""
 
 
 class _Worker:
@@ -103,15 +103,15 @@ class Auditors:
     def finish(self, chains: Sequence[ChainFile]) -> Audits:
         """Audit these ledgers up to their last blocks."""
         if self._in_process:
-            return {chain.name: _audit_here(chain) for chain in chains}
+            return {chain.name: _audit_here(chain).result for chain in chains}
         self._start(chains, audit_worker.ONCE)
-        found: Audits = {chain.name: Future() for chain in chains}
+        found = {chain.name: Future[AuditReport]() for chain in chains}
         for worker in self._workers:
             if own := {chain.path: found[chain.name] for chain in chains if worker.has(chain)}:
                 self._waiting.submit(_hand_over, worker, own)
             else:
                 worker.kill()
-        return found
+        return {name: future.result for name, future in found.items()}
 
     def close(self) -> None:
         """End all audits."""
@@ -147,15 +147,12 @@ def _resolve(future: Future[AuditReport], report: AuditReport | RunError) -> Non
 
 @contextmanager
 def audits(
-    chains: Sequence[ChainFile], auditors: Auditors | None = None, done: Mapping[str, AuditReport] | None = None
+    chains: Sequence[ChainFile], auditors: Auditors | None = None, begun: Audits | None = None
 ) -> Iterator[Audits]:
-    """Run the audits that are not `done` in parallel, or finish those that `auditors` have begun. On exit, end all."""
+    """Run the audits that have not `begun` in parallel, or finish those that `auditors` follow. On exit, end these."""
     auditors = auditors or Auditors()
-    ended: Audits = {}
-    for name, report in (done or {}).items():
-        ended[name] = Future()
-        ended[name].set_result(report)
+    begun = begun or {}
     try:
-        yield ended | auditors.finish([chain for chain in chains if chain.name not in ended])
+        yield {**begun, **auditors.finish([chain for chain in chains if chain.name not in begun])}
     finally:
         auditors.close()

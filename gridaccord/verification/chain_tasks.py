@@ -39,6 +39,11 @@ class ExaminedHub(NamedTuple):
     audits: list[AuditReport]
 
 
+def audit_region(folder: Path, *, chain_id: bytes) -> AuditReport:
+    """Execute a region's blocks again. Raises StoreError."""
+    return audit(folder / LEDGER, MODULES, Ed25519Scheme(), chain_id=chain_id)
+
+
 def examine_region(folder: Path, *, chain_id: bytes, audits: bool, feeders: Collection[str] = ()) -> ExaminedRegion:
     """Read a region's ledger, make its rows, and check its bills. Raises RunError and StoreError.
 
@@ -46,7 +51,7 @@ def examine_region(folder: Path, *, chain_id: bytes, audits: bool, feeders: Coll
     """
     chain = chain_file(folder / LEDGER)
     # The audit comes first, so that its states are freed before the history takes its memory.
-    report = audit(chain.path, MODULES, Ed25519Scheme(), chain_id=chain_id) if audits else None
+    report = audit_region(folder, chain_id=chain_id) if audits else None
     history = read_region_history(chain)
     rows = [*packed_rows(chain_rows(chain, history, feeders))]
     money = RegionMoneyChecks()

@@ -17,8 +17,8 @@ from gridaccord.results.hub_history import read_hub_history
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.table_files import PackedRows
 from gridaccord.runs.workers import IN_THIS_PROCESS, Task, Workers
-from gridaccord.verification.audits import Auditors
-from gridaccord.verification.chain_tasks import ExaminedHub, ExaminedRegion, examine_hub, examine_region
+from gridaccord.verification.audits import Auditors, Audits
+from gridaccord.verification.chain_tasks import ExaminedHub, ExaminedRegion, audit_region, examine_hub, examine_region
 from gridaccord.verification.feeders import DivisionChecks
 from gridaccord.verification.region_money import RegionMoneyChecks
 from gridaccord_base.grouping import grouped
@@ -31,7 +31,7 @@ class Examination:
     record: RunRecord
     rows: Sequence[PackedRows] | None
     money: Mapping[str, RegionMoneyChecks]
-    audits: Mapping[str, AuditReport]
+    audits: Audits
     member_proof: JointOptimum | None
     workers: Workers
     divisions: Mapping[str, DivisionChecks] = field(default_factory=dict)
@@ -53,9 +53,15 @@ def examine_run(
     hub_chains = (*folder.hubs[1:], *folder.hubs[:1])
     feeders_in = grouped((chain.parent, chain.name) for chain in folder.feeders)
     tasks: dict[str, Task[Any]] = {}
+    later: dict[str, Task[AuditReport]] = {}
+    is_on_one_machine = all(worker.is_local for worker in workers.started())
     for chain in (*reversed(folder.feeders), *folder.regions):
         # Without workers, `Auditors` use the other cores.
         audits = bool(workers.started()) and not (auditors and auditors.has_begun(chain))
+        if audits and is_on_one_machine:
+            # The tables need no audit, so the workers do these while this process makes the tables.
+            later[chain.name] = Task(partial(audit_region, chain_id=chain.genesis.chain_id), [chain.path.parent])
+            audits = False
         of_region = partial(
             examine_region, chain_id=chain.genesis.chain_id, audits=audits, feeders={*feeders_in.get(chain.name, ())}
         )
@@ -68,19 +74,22 @@ def examine_run(
     # first: no ledger may be older than those below it.
     order = [*reversed(tasks)] if workers.started() else [*tasks]
     results = dict(zip(order, workers.results([tasks[name] for name in order]), strict=True))
+    # The regions are larger than their feeders, so they are dealt first.
+    begun = dict(zip(reversed(later), workers.begin([*reversed(later.values())]), strict=True))
     regions: dict[str, ExaminedRegion] = {
         chain.name: results[chain.name] for chain in (*folder.regions, *folder.feeders)
     }
     hubs: dict[str, ExaminedHub] = {chain.name: results[chain.name] for chain in hub_chains}
     hub_history = read_hub_history(folder, {name: hub.part for name, hub in hubs.items() if hub.part})
     reports = {name: region.audit for name, region in regions.items() if region.audit}
+    reports |= {name: hub.audits[0] for name, hub in hubs.items()}
     histories = tuple(regions[chain.name].history for chain in folder.regions)
     feeders = tuple(region.feeder for region in regions.values() if region.feeder)
     return Examination(
         record_of(folder, facts, histories, hub_history, feeders),
         [group for chain in folder.chains for group in results[chain.name].rows],
         {name: region.money for name, region in regions.items()},
-        reports | {name: hub.audits[0] for name, hub in hubs.items()},
+        begun | {name: partial(reports.__getitem__, name) for name in reports},
         _member_proof(of_member, hub_chains, hubs, [*zip(folder.regions, histories, strict=True)]),
         workers,
         {feeder.name: regions[feeder.name].divisions for feeder in feeders},

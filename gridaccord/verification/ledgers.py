@@ -83,7 +83,7 @@ class LedgerChecks:
         )
         chains = self._folder.chains
         work = (
-            (replace(one, path=one.path.absolute()), ledgers.get(one.name, ()), self._audits[one.name].result().valid)
+            (replace(one, path=one.path.absolute()), ledgers.get(one.name, ()), self._audits[one.name]().valid)
             for one in chains
         )
         for chain, stored in zip(chains, workers.map(_stored, work, CHAINS_OF_A_TASK), strict=True):
@@ -104,7 +104,7 @@ class LedgerChecks:
 
     def _chain(self, chain: ChainFile, stored: _Stored) -> ChainProof:
         copies = stored.copies
-        report = self._audits[chain.name].result()
+        report = self._audits[chain.name]()
         finding = "" if report.finding is None else str(report.finding)
         self.audits.add_condition(report.valid, None, "", chain.name, finding)
         if report.base_height and not self._folder.kept_from_ms:

@@ -102,6 +102,23 @@ def test_a_worker_finds_damage_in_a_region_in_a_hub_and_in_the_copy_of_the_membe
     ]
 
 
+@pytest.mark.heavy(keep=["hub"])
+def test_on_one_machine_the_audits_of_regions_are_tasks_of_their_own(finished, folder):
+    workers = Worker("here"), Worker("here")
+    with patch.object(Machine, "apply", autospec=True, side_effect=Machine.apply) as apply:
+        verification, _ = create_report(folder, print, workers=pool(*workers))
+    assert {*Counter(call.args[2].header.digest for call in apply.call_args_list).values()} == {1}
+    assert verification.checks == finished.verification.checks
+    assert verification.chains == finished.verification.chains
+    # Each of the three regions has a task for its history, and one for its audit. A hub has one for both.
+    assert sum(worker.count for worker in workers) == len(verification.chains) + 3
+    for ledger in folder.glob("consortium/*/chains/west/ledger.sqlite"):
+        with closing(sqlite3.connect(ledger)) as connection, connection:
+            connection.execute("UPDATE history_nodes SET hash = zeroblob(32) WHERE level = 1 AND place = 1")
+    verification, _ = create_report(folder, print, workers=pool(*workers))
+    assert [(failure.check, failure.element) for failure in verification.failures] == [("audits", "west")]
+
+
 @pytest.mark.slow
 def test_workers_of_this_machine_create_the_same_folders(tmp_path, monkeypatch):
     def created(name, workers):
@@ -128,6 +145,18 @@ def test_the_task_of_a_lost_worker_is_done_here_and_named():
     assert lost.count == len(lines) == 1
     with pytest.raises(RunError, match="damaged"):
         pool(Worker("here", RunError("damaged"))).results(tasks)
+
+
+def test_begun_tasks_stay_on_this_machine_and_a_failed_one_is_done_here_once():
+    lines = []
+    workers = Worker("here"), Worker("there"), Worker("here", MemoryError())
+    results = pool(*workers, say=lines.append).begin([Task(int)] * 3)
+    assert [worker.count for worker in workers] == [2, 0, 1]
+    assert [result() for result in results * 2] == [0] * 6
+    assert len(lines) == 1
+    (result,) = pool(Worker("here", RunError("damaged"))).begin([Task(int)])
+    with pytest.raises(RunError, match="damaged"):
+        result()
 
 
 def test_a_large_folder_stays_on_this_machine(tmp_path, monkeypatch):
