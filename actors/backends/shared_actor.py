@@ -2,6 +2,8 @@
 
 It starts empty, so that it can do other work before and after trading. If it is killed, Ray restarts it and repeats
 the call of `serve`. The nodes then continue from their folders, and regions raise `Forgot` until they are restored.
+
+The driver imports this module too, but needs no node. So only the actor imports the nodes' code.
 """
 
 from __future__ import annotations
@@ -12,19 +14,17 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from actors.cluster.machines.processes import ProcessId
 from actors.cluster.restarts import NodeFailed
-from actors.validators.running_node import files_needed
-from actors.validators.shared_process import SharedProcess
-from actors.validators.validator_host import ValidatorHost, end_with_parent
-from coordinator.node.node import allow_files
-from coordinator.node.setup.home import Home
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.garbage import import_without_collections
 
 if TYPE_CHECKING:
+    from actors.cluster.machines.processes import ProcessId
     from actors.regions.region_actor import RegionActor
+    from actors.validators.shared_process import SharedProcess
+    from actors.validators.validator_host import ValidatorHost
 
-Files = Mapping[ProcessId, tuple[Path, Path]]
+type Files = Mapping[ProcessId, tuple[Path, Path]]
 """The folder and the log of each node."""
 _SOCKETS_PER_NODE = 6
 """A node's port, and both ends of the connections of a gateway. Each peer adds a stream, and may follow a chain."""
@@ -34,6 +34,9 @@ class ValidatorHosts:
     """The nodes of one process."""
 
     def __init__(self) -> None:
+        import_without_collections("actors.validators.validator_host")
+        from actors.validators.validator_host import end_with_parent
+
         end_with_parent()
         self._process: SharedProcess | None = None
         self._nodes: dict[ProcessId, ValidatorHost] = {}
@@ -48,6 +51,9 @@ class ValidatorHosts:
 
     async def serve(self, name: str, files: Files, *, syncs_votes: bool, has_large_nodes: bool) -> None:
         """Run some nodes until `stop` is called. Measurements call a shared process by its `name`."""
+        from actors.validators.shared_process import SharedProcess
+        from actors.validators.validator_host import ValidatorHost
+
         # Ray also repeats a call after a broken connection.
         if not self._begun.is_set():
             try:
@@ -101,6 +107,10 @@ def _new_region() -> RegionActor:
 
 def _allow_files_of(name: str, files: Files) -> None:
     """Make room for the files and sockets of these nodes. Raises ConfigurationError."""
+    from actors.validators.running_node import files_needed
+    from coordinator.node.node import allow_files
+    from coordinator.node.setup.home import Home
+
     nodes = [Home(home).settings for home, _ in files.values()]
     try:
         allow_files(files_needed(nodes) + sum(_SOCKETS_PER_NODE + 2 * len(node.peers) for node in nodes))
