@@ -44,7 +44,7 @@ def packed_rows(parts: Iterable[tuple[str, Iterable[Row]]]) -> Iterator[PackedRo
         remaining = iter(rows)
         while group := [*islice(remaining, _GROUP_ROWS)]:
             packed = pa.BufferOutputStream()
-            with pa.ipc.new_stream(packed, tables[name].schema, options=options) as writer:
+            with pa.ipc.new_stream(packed, tables[name].fields, options=options) as writer:
                 writer.write_table(_data(tables[name], group))
             yield name, packed.getvalue().to_pybytes()
 
@@ -137,7 +137,7 @@ def _data(table: Table, rows: Sequence[Row]) -> pa.Table:
     columns = zip(*rows, strict=True) if rows else ([] for _ in table.columns)
     pairs = zip(columns, table.columns, strict=True)
     arrays = [pa.array(_shown(values, column), type=column.type) for values, column in pairs]
-    return pa.Table.from_arrays(arrays, schema=table.schema)
+    return pa.Table.from_arrays(arrays, schema=table.fields)
 
 
 class StoredTables(Mapping[str, pa.Table]):

@@ -27,13 +27,17 @@ class Table:
     columns: tuple[Column, ...]
 
     @property
-    def schema(self) -> pa.Schema:
-        """The schema, with units and meanings as metadata."""
-        fields = [
+    def fields(self) -> pa.Schema:
+        """The columns, with units and meanings as metadata."""
+        return pa.schema(
             pa.field(column.name, column.type, metadata={"unit": column.unit, "description": column.meaning})
             for column in self.columns
-        ]
-        return pa.schema(fields, metadata={"description": f"a row for {self.row}", "gridaccord": release()})
+        )
+
+    @property
+    def schema(self) -> pa.Schema:
+        """The schema of a file. It names the release, for which a process must read all its source."""
+        return self.fields.with_metadata({"description": f"a row for {self.row}", "gridaccord": release()})
 
 
 _INTERVAL = Column("interval", _TIME, "UTC", "start of the market interval")
