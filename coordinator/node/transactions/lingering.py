@@ -7,6 +7,8 @@ can share a block:
 - Small batches of readings, but only if a statement is certain to follow.
 - Statements that regions send to the hub. The hub must wait for the last region's statement anyway.
 
+After the last interval of a run, no later step brings a block to share, so its driver shortens the wait with `hurry`.
+
 Lingering changes only the timing of a leader's block, so validators need not agree on which transactions linger. A
 leader that proposes a block for another reason includes the lingering transactions too.
 """
