@@ -24,6 +24,8 @@ LEAST_SIZE_W = 1000
 _TOLERANCE = 1e-11
 _CAUTIOUS_STEP_SHARE = 0.9
 _LEAST_GAIN_PER_MWH = 2e-4
+_BLUR_PER_MWH = 4e-6
+"""An interior point misses the marginal cost of a column by up to this much, times the size over its range."""
 _RELATIVE_ERROR = 2.0**-21
 _MOST_HASTY_STEPS = 50
 _STALLED_TOLERANCE = 1e-8
@@ -107,19 +109,33 @@ def quadratic_optimum(
 
 
 def exact_optimum(
-    program: LinearProgram, arrays: ProgramArrays, guide: FloatArray, columns: IntArray, unit_w: float = POWER_UNIT_W
+    program: LinearProgram,
+    arrays: ProgramArrays,
+    guide: FloatArray,
+    columns: IntArray,
+    unit_w: float = POWER_UNIT_W,
+    size_w: float = 0.0,
 ) -> Solution:
     """Return an optimum of a linear program whose `columns` are near a guide. `arrays` are the program's.
 
     The costs must be the marginal ones at the guide. No column could then gain much outside its box.
     The program's costs lose these last gains, so that the result is exactly optimal for the price rule.
-    Raises SolverError.
+
+    A guide of the `size_w` of a country blurs the marginal cost of a house. So the narrower a column is against that
+    size, the more it may lose per MWh, and its box grows only if it has to. Otherwise it would jump to a bound in each
+    pass. Raises SolverError.
     """
     lower, upper = arrays.column_lower, arrays.column_upper
     boxed = columns[np.isfinite(lower[columns]) & np.isfinite(upper[columns])]
     centre = np.clip(guide, lower, upper)[boxed]
+    blur_per_mwh = _BLUR_PER_MWH * size_w / ((upper - lower)[boxed] * unit_w).clip(LEAST_SIZE_W)
+    is_narrow = blur_per_mwh > _LEAST_GAIN_PER_MWH
+    half_width_w = np.zeros(len(boxed))
+    grows = np.ones(len(boxed), dtype=np.bool_)
     try:
-        for half_width_w in BOXES_W:
+        for box_w in BOXES_W:
+            half_width_w[grows] = box_w
+            grows[:] = True
             least = np.maximum(lower[boxed], centre - half_width_w / unit_w)
             most = np.minimum(upper[boxed], centre + half_width_w / unit_w)
             program.set_column_bounds(boxed, least, most)
@@ -128,9 +144,11 @@ def exact_optimum(
                 reduced = (arrays.cost - optimum.duals @ arrays.matrix)[boxed]
                 is_held = np.where(reduced > 0, least > lower[boxed], most < upper[boxed])
                 allowed = _LEAST_GAIN_PER_MWH + _RELATIVE_ERROR * np.abs(optimum.duals).max(initial=0)
-                if np.abs(reduced[is_held]).max(initial=0) <= allowed:
+                is_cramped = is_held & (np.abs(reduced) > np.maximum(allowed, blur_per_mwh))
+                if not is_cramped.any():
                     program.set_costs(boxed[is_held], arrays.cost[boxed[is_held]] - reduced[is_held])
                     return optimum
+                grows = is_cramped | ~is_narrow
     finally:
         program.set_column_bounds(boxed, lower[boxed], upper[boxed])
     return program.solve()

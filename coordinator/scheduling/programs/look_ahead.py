@@ -553,12 +553,13 @@ class LookAhead:
             return linear
         passes.without_curvature()
         self._charge_tolls()
-        guide = passes.guide(self._model.arrays, self._feeds, self._fixed_mw * W_PER_MW, self._weight[:, 0], unit_w)
+        fixed_w = self._fixed_mw * W_PER_MW
+        guide = passes.guide(self._model.arrays, linear, self._feeds, fixed_w, self._weight[:, 0], unit_w)
         self._charge_tolls()
         # Elsewhere, the tiny costs of the linear program choose among equal plans.
         is_curved = np.repeat(passes.has_curvature, self._buses)
         columns = np.unique(self._feeds[np.flatnonzero(is_curved)].indices).astype(np.int64)
-        return exact_optimum(self._model, self._model.arrays, guide, columns, unit_w)
+        return exact_optimum(self._model, self._model.arrays, guide, columns, unit_w, np.abs(fixed_w).max())
 
     def _charge_tolls(self) -> None:
         """Give the solver the costs of all columns that inject, less what the tolls of losses add to their LMPs."""

@@ -12,12 +12,16 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
-from coordinator.market.linear_program import ProgramArrays
+from coordinator.market.linear_program import ProgramArrays, Solution
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.quadratic_program import quadratic_optimum
 from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork
+
+_REACH = 32
+"""The curvature changes no reduced cost by this multiple of the highest price. If it does, the next pass shows it."""
+_LEAST_PRICE_PER_MWH = 10
 
 
 class LossPasses:
@@ -96,11 +100,18 @@ class LossPasses:
         return self._angles_of[id(network)]
 
     def guide(
-        self, arrays: ProgramArrays, feeds: sp.csr_matrix, fixed_w: FloatArray, weight: FloatArray, unit_w: float
+        self,
+        arrays: ProgramArrays,
+        linear: Solution,
+        feeds: sp.csr_matrix,
+        fixed_w: FloatArray,
+        weight: FloatArray,
+        unit_w: float,
     ) -> FloatArray:
         """Return the optimal columns with the curvature, and add the effect of their moves to the tolls.
 
-        The injections of all periods are `fixed_w + feeds @ columns`. The cost of a period counts `weight` times.
+        `linear` is the optimum without it. The injections of all periods are `fixed_w + feeds @ columns`. The cost of a
+        period counts `weight` times.
         """
         periods = np.flatnonzero(self.has_curvature).tolist()
         by_period = fixed_w.reshape(len(self._networks), -1)
@@ -136,9 +147,13 @@ class LossPasses:
             np.append(arrays.column_upper, free_angles),
         )
         of_angles = all_flows.T @ sp.diags(curvature * unit_w) @ all_flows
-        hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), of_angles])))
+        movable = self._movable(arrays, linear, weight)
+        hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((len(movable), len(movable))), of_angles])))
         size_w = max(np.abs(by_period).max(), unit_w)
-        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w, is_hasty=True, equilibrates=False)
+        columns = np.append(linear.columns, np.zeros(len(side)))
+        free = np.append(movable, width + np.arange(len(side)))
+        part = _part(curved, free, columns)
+        columns[free], _ = quadratic_optimum(part, hessian, size_w, unit_w, is_hasty=True, equilibrates=False)
         angles = np.split(columns[width:], np.cumsum([*map(len, sides)])[:-1])
         for period, by_angle, angle in zip(periods, flows, angles, strict=True):
             series = self._series[period]
@@ -146,3 +161,22 @@ class LossPasses:
             flow_w = by_angle @ angle * unit_w + network.shift_flow_w
             self._use(period, series.after_move(flow_w - series.of_lines(network.branch_count)[1]))
         return columns[:width]
+
+    def _movable(self, arrays: ProgramArrays, linear: Solution, weight: FloatArray) -> IntArray:
+        """Return the columns that the curvature may move. The penalties of the others would blur the guide."""
+        price = (np.abs(series.price).max(initial=0) / PER_MWH for series in self._series)
+        reach = _REACH * (np.fromiter(price, np.float64).clip(_LEAST_PRICE_PER_MWH) * weight).max()
+        reduced = arrays.cost - linear.duals @ arrays.matrix
+        return np.flatnonzero((arrays.column_lower < arrays.column_upper) & (np.abs(reduced) < reach))
+
+
+def _part(arrays: ProgramArrays, columns: IntArray, values: FloatArray) -> ProgramArrays:
+    """Return the program of some columns and their rows. All other columns keep their `values`."""
+    others = values.copy()
+    others[columns] = 0
+    entries = arrays.matrix[:, columns]
+    rows = np.unique(entries.indices)
+    fixed = (arrays.matrix @ others)[rows]
+    sides = arrays.row_lower[rows] - fixed, arrays.row_upper[rows] - fixed
+    bounds = arrays.column_lower[columns], arrays.column_upper[columns]
+    return ProgramArrays(arrays.cost[columns], entries[rows], *sides, *bounds)
