@@ -6,7 +6,7 @@ same result.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -52,6 +52,7 @@ class Program(Formulation):
         self._passed_rows: list[int] = []
         self._passed_blocks = 0
         self._released: list[int] = []
+        self._successors: dict[int, int | None] = {}
         self._later_entries: list[Entries] = []
 
     def columns_in(self, rows: Sequence[int], coefficient: float) -> range:
@@ -82,6 +83,31 @@ class Program(Formulation):
         endless = np.full(len(rows), np.inf)
         self._highs.changeRowsBounds(len(rows), self._places(rows), -endless, endless)
         self._released += rows
+
+    def replace_rows(self, successors: Mapping[int, int | None]) -> None:
+        """Drop some rows that are not lazy. A row's successor, if it has one, takes its place in the basis.
+
+        Without that, the solver would choose anew among equal plans, which takes long and calls for further rows.
+        """
+        self._successors |= successors
+        self._released += successors
+
+    def _drop_replaced_rows(self) -> None:
+        if not self._successors:
+            return
+        basis = self._highs.getBasis()
+        states = dict(zip(self._passed_rows, basis.row_status, strict=False))
+        places = np.sort(self._places([*self._successors]))
+        self._highs.deleteRows(len(places), places)
+        self._passed_rows = [row for row in self._passed_rows if row not in self._successors]
+        if basis.valid:
+            for row, successor in self._successors.items():
+                if successor is not None:
+                    states[successor] = states[row]
+            basis.row_status = [states[row] for row in self._passed_rows]
+            basis.alien = True
+            self._highs.setBasis(basis)
+        self._successors = {}
 
     def _places(self, rows: Sequence[int]) -> np.ndarray:
         """Return the positions of rows in the solver."""
@@ -157,6 +183,7 @@ class Program(Formulation):
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
         self._pass_on()
+        self._drop_replaced_rows()
         while self._add_broken(solved := self._optimum()):
             pass
         return solved
@@ -181,6 +208,7 @@ class Program(Formulation):
     def search(self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int) -> Solved:
         """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError."""
         self._pass_on()
+        self._drop_replaced_rows()
         highs, columns = _solver(), whole.astype(np.int32)
         highs.passModel(self._highs.getLp())
         for rows in self._waiting:

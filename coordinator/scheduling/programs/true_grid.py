@@ -6,7 +6,7 @@ so the plan is one that the market of each interval can follow.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
 
@@ -235,6 +235,8 @@ class _Interval:
     has_centre: bool = False
     rows: list[int] = field(default_factory=list)
     factors: list[FloatArray] = field(default_factory=list)
+    row_of: dict[Hashable, int] = field(default_factory=dict)
+    """The row of each balance, limit and flow, by a key that outlasts a new centre."""
     cuts: dict[int, Cut] = field(default_factory=dict)
     flow_columns: dict[int, int] = field(default_factory=dict)
     """The column of each line whose flow the rows for a pick-up need."""
@@ -282,7 +284,7 @@ class TrueRows:
         interval.has_centre = bool(self.grid.flows_mw[number].any()) and not network.feeders
         self._intervals.append(interval)
         self.balances.append([])
-        self._state(interval, [])
+        self._state(interval, {})
 
     def add_pickup(self, number: int, units: Sequence[Sequence[UnitColumns]]) -> None:
         """Let the program choose the responders of an interval, unless its network has them."""
@@ -325,6 +327,7 @@ class TrueRows:
         fixed_mw += constants_mw.item(0) + model.idle_flow_w.item(line) / MILLION
         interval.rows.append(self._soft.program.row([*terms, (interval.flow_columns[line], -1)], -fixed_mw, -fixed_mw))
         interval.factors.append(factors[0])
+        interval.row_of["flow", line] = interval.rows[-1]
 
     def has_dear_room(self, number: int, duals: FloatArray) -> bool:
         """Return whether the room of one responder is so dear that the market would lower its weight."""
@@ -357,7 +360,7 @@ class TrueRows:
         for rows in added:
             self._add_limits(self._intervals[rows.period], rows)
         for number in changed:
-            self._state(self._intervals[number], [*self._intervals[number].cuts.values()])
+            self._state(self._intervals[number], self._intervals[number].cuts)
         # New limits change the flows, so they come before the losses.
         waiting = {*changed, *(rows.period for rows in added)}
         for number, pickup in self.pickups.items():
@@ -387,12 +390,12 @@ class TrueRows:
         allowed_mw = min(share, ROUGH_LOSS_SHARE) * flow.gross_mw(flow_mw) + flow.gross_mw(
             np.full(len(flow_mw), _NOISE_MW)
         )
-        binding = [cut for row, cut in interval.cuts.items() if duals[row]]
+        binding = {row: cut for row, cut in interval.cuts.items() if duals[row]}
         # Where losses earn money, the program would burn power as an excess. Such buses keep to their tangents.
         is_free = price < _DAMPING_PER_MWH / 2
         if excess_mw[is_free].sum() > allowed_mw.sum():
             interval.is_open &= ~is_free
-            self._state(interval, [*interval.cuts.values()])
+            self._state(interval, interval.cuts)
             return True
         weights = price * ~is_free / max(price.max(), _DAMPING_PER_MWH)
         weights *= weights >= _LEAST_WEIGHT
@@ -425,12 +428,14 @@ class TrueRows:
         interval = self._intervals[number]
         return np.asarray(duals[interval.rows] @ np.array(interval.factors) / self._soft.weight_h[number])
 
-    def _state(self, interval: _Interval, cuts: Sequence[Cut]) -> None:
-        """Replace the rows of an interval by those at its present centre."""
+    def _state(self, interval: _Interval, cuts: Mapping[int, Cut]) -> None:
+        """Replace the rows of an interval by those at its present centre. `cuts` has the rows of those that stay."""
         number = interval.number
         if interval.rows:
-            self._soft.program.release(interval.rows)
             self._open(interval)
+        successors: dict[int, int | None] = dict.fromkeys(interval.rows)
+        earlier = interval.row_of
+        interval.row_of = {}
         interval.rows = []
         interval.factors = []
         interval.cuts = {}
@@ -442,13 +447,16 @@ class TrueRows:
         self.balances[number] = []
         for on_buses, constant_mw in zip(factors, constants_mw.tolist(), strict=True):
             row = self._add_soft_row(interval, on_buses, -constant_mw, -constant_mw, MISSED_BALANCE)
+            interval.row_of["balance", len(self.balances[number])] = row
             self.balances[number].append(Balance(row, on_buses @ self.grid.feeds[number]))
         for rows in self.grid.limits.limits_in(number):
             self._add_limits(interval, rows)
         for line in interval.flow_columns:
             self._add_flow(interval, line)
-        for cut in cuts:
-            self._add_cut(interval, cut._replace(weights=cut.weights * interval.is_open))
+        for row, cut in cuts.items():
+            successors[row] = self._add_cut(interval, cut._replace(weights=cut.weights * interval.is_open))
+        successors |= {row: interval.row_of.get(key) for key, row in earlier.items()}
+        self._soft.program.replace_rows(successors)
 
     def _open(self, interval: _Interval) -> None:
         high = np.where(interval.is_open, np.inf, 0)
@@ -477,6 +485,7 @@ class TrueRows:
                 sides_mw = low_mw[row] + margin_mw[row], high_mw[row] - margin_mw[row]
                 self._add_soft_row(interval, factors[row], *sides_mw, MISSED_LIMIT)
             self._soft.names[interval.rows[-1]] = name
+            interval.row_of[rows.kind, place] = interval.rows[-1]
 
     def _responders_in(self, number: int) -> dict[int, int]:
         """Return the responder's line in each limit on room, by its place among the limits after outages."""
@@ -494,15 +503,18 @@ class TrueRows:
         interval.factors.append(on_buses)
         return interval.rows[-1]
 
-    def _add_cut(self, interval: _Interval, cut: Cut) -> None:
+    def _add_cut(self, interval: _Interval, cut: Cut) -> int | None:
+        """Return the position of the new row. A cut at the centre needs none."""
         assert interval.flow is not None, "the grid has losses"
         on_buses, limit_mw = interval.flow.row_of(cut)
         # The solver's tolerance then refers to the flows, and not to their much smaller losses.
-        if (size := np.abs(on_buses).max()) > _NO_FACTOR:
-            terms, fixed_mw = self._terms(interval, on_buses / size, cut.weights / size)
-            interval.rows.append(self._soft.program.row(terms, limit_mw / size - fixed_mw))
-            interval.factors.append(on_buses / size)
-            interval.cuts[interval.rows[-1]] = cut
+        if (size := np.abs(on_buses).max()) <= _NO_FACTOR:
+            return None
+        terms, fixed_mw = self._terms(interval, on_buses / size, cut.weights / size)
+        interval.rows.append(self._soft.program.row(terms, limit_mw / size - fixed_mw))
+        interval.factors.append(on_buses / size)
+        interval.cuts[interval.rows[-1]] = cut
+        return interval.rows[-1]
 
     def _terms(self, interval: _Interval, on_buses: FloatArray, on_excess: FloatArray | float) -> tuple[Terms, float]:
         """Return `on_buses @ (injection - excess) + on_excess @ excess` as an expression and a constant."""
