@@ -135,6 +135,10 @@ class Program(Formulation):
         duals[self._passed_rows] = self._highs.getSolution().row_dual
         return duals
 
+    def reduced_costs(self) -> FloatArray:
+        """Return the least that each column adds to the last optimum of `relaxed` if it rises by 1."""
+        return np.array(self._highs.getSolution().col_dual)
+
     def chosen_duals(self, market: SolvedMarket, values: FloatArray, intervals: int) -> FloatArray:
         """Return the duals that the price rule chooses for this optimum in MW. The program loses its bounds."""
         duals = self.duals()
@@ -205,8 +209,13 @@ class Program(Formulation):
             raise InfeasibleError(f"{problem}; check their state before the day") from None
         return _solved(self._highs, self._highs.getInfo().objective_function_value)
 
-    def search(self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int) -> Solved:
-        """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError."""
+    def search(
+        self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int, *, only_branches: bool = False
+    ) -> Solved:
+        """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError.
+
+        A search that `only_branches` does without the solver's own searches near the relaxation.
+        """
         self._pass_on()
         self._drop_replaced_rows()
         highs, columns = _solver(), whole.astype(np.int32)
@@ -216,6 +225,8 @@ class Program(Formulation):
         highs.changeColsIntegrality(len(whole), columns, np.ones(len(whole), dtype=np.uint8))
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
+        for option in ("mip_heuristic_run_rens", "mip_find_analytic_centre"):
+            highs.setOptionValue(option, not only_branches)
         if start is not None:
             highs.setSolution(len(whole), columns, start)
         run_solver(highs)

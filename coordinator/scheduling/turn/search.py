@@ -9,7 +9,7 @@ from functools import cache, partial
 
 import numpy as np
 
-from coordinator.market.errors import InfeasibleError
+from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.offers import MarketRules
 from coordinator.scheduling.costs import coarse
 from coordinator.scheduling.disclosure import Disclosure, Running
@@ -102,6 +102,8 @@ class Search:
         self._whole = np.array([column for unit in self._units for column in unit.on], dtype=np.int64)
         self.has_many_choices = sum((unit.least != unit.most).sum() for unit in self._units) > _FEW_CHOICES
         self._relaxed = day.relaxed()
+        self._switching_cost = abs(day.program.reduced_costs()[self._whole])
+        """The least that a plan costs more than the relaxation if it makes the other choice there."""
         day.rows.keeps_centres = True
         self.bound = self._relaxed.cost
         self._scale = min(abs(day.production_cost(self._relaxed)), 2 * _full_cost(day.disclosures) or np.inf)
@@ -136,14 +138,19 @@ class Search:
             self._try(rounded)
         if is_large_day and self.effort.nodes and (self._goes_on(GAP) or self._excess() > GAP * self._scale):
             self._dive()
+        usual_gap = LARGE_GAP if self.has_many_choices else GAP
         if self.has_many_choices:
             if is_first:
                 self._search_changes()
             of_deciding = [unit for region in deciding for unit in self._units_of[region]]
             self._improve(self._units if is_large_day else of_deciding)
+        elif is_first and self._enough is None and self.effort.nodes >= 3 * NODES:
+            self._search_from_rounding()
+            usual_gap = _GOOD_GAP  # Any plan so far has had its nodes among all choices that matter.
         may_search_all = self.effort.gap is not None or not (is_large_day and self.has_many_choices)
-        if may_search_all and self._goes_on(LARGE_GAP if self.has_many_choices else GAP):
-            self._search({*self._whole.tolist()}, NODES if self.effort.gap is None else self.effort.nodes, is_all=True)
+        if may_search_all and self._goes_on(usual_gap):
+            nodes = NODES if self.effort.gap is None else self.effort.nodes
+            self.bound = max(self.bound, self._search({*self._whole.tolist()}, nodes).bound)
         assert self._best is not None
         return self._best
 
@@ -212,6 +219,28 @@ class Search:
     def _rounded_up(self, values: FloatArray) -> FloatArray:
         return np.array([unit.rounded_up(values[unit.on]) for unit in self._units], dtype=np.float64).ravel()
 
+    def _search_from_rounding(self) -> None:
+        """Search among the choices that the relaxation leaves open, which is quick.
+
+        A good result rules out each choice that alone costs too much, and the search among the others begins there.
+        A poor one is not dispatched, because its limits and tangents would only mislead later searches.
+        """
+        relaxed = self._relaxed
+        self._set_free({*self._whole[abs(relaxed.values - self._on)[self._whole] > _WHOLE].tolist()})
+        start = self._on[self._whole]
+        try:
+            rounded = self.day.program.search(self._whole, start, self.tolerance, NODES, only_branches=True)
+        except SolverError:
+            return
+        self._used_nodes += rounded.nodes
+        if rounded.cost - self.bound > _GOOD_GAP * self._scale:
+            return
+        self._on[self._whole] = on = rounded.values[self._whole].round()
+        least_cost = relaxed.cost + self._switching_cost
+        is_settled = (abs(relaxed.values[self._whole] - on) < _WHOLE) & (least_cost > rounded.cost - self.tolerance)
+        bound = self._search({*self._whole[~is_settled].tolist()}, NODES, only_branches=True).bound
+        self.bound = max(self.bound, least_cost[is_settled].min(initial=bound))
+
     def _search_changes(self) -> None:
         """Search among a few intervals, and then among a few units of each region."""
         if self._goes_on(GAP):
@@ -236,23 +265,24 @@ class Search:
         limits = np.hstack([(unit.least, unit.most) for unit in self._units])
         self.day.program.bound(self._whole, *np.where(is_free, limits, self._on[self._whole]))
 
-    def _search(self, free: Collection[int], nodes: int = 1, *, is_all: bool = False) -> Solved:
-        """Search, and again as long as limits that the program lacks make the solution notably dearer."""
+    def _search(self, free: Collection[int], nodes: int = 1, *, only_branches: bool = False) -> Solved:
+        """Search, and again as long as limits that the program lacks make the solution notably dearer.
+
+        The bound of the result holds as long as only the `free` columns change.
+        """
         self._set_free(free)
         start = self._on[self._whole]
         while True:
             allowed = max(min(nodes, self.effort.nodes - self._used_nodes), 1)
-            searched = self.day.program.search(self._whole, start, self.tolerance, allowed)
+            searched = self.day.program.search(self._whole, start, self.tolerance, allowed, only_branches=only_branches)
             self._used_nodes += searched.nodes
             start = searched.values[self._whole].round()
             is_true = not self.day.add_limits(searched) and self.day.rows.is_linear
             solved = searched if is_true else self._dispatch(start)
             if solved.cost - searched.cost <= self.tolerance or self._used_nodes >= self.effort.nodes:
                 break
-        if is_all:
-            self.bound = max(self.bound, searched.bound)
         self._keep(solved)
-        return solved
+        return solved._replace(bound=searched.bound)
 
     def _dispatch(self, on: FloatArray) -> Solved:
         with self.day.program.trial(self._whole):

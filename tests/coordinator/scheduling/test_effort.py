@@ -14,6 +14,7 @@ from coordinator.scheduling import model
 from coordinator.scheduling.costs import coarse, cost_micro_per_h
 from coordinator.scheduling.model import Effort, Output, State, Unit
 from coordinator.scheduling.reserves import Reserves
+from coordinator.scheduling.turn import search
 from coordinator.scheduling.whole_day import plan_day
 from gridaccord.api.studies import StudyWarning
 from gridaccord.planning.market import market_of
@@ -59,6 +60,18 @@ def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, 
     if "plan_gap" in keys:
         assert 1 - day.cost.bound / day.cost.cost <= keys["plan_gap"] + 5e-5
         assert not day.missed_gap
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("good_gap", [0, 1], ids=["poor rounding", "good rounding"])
+def test_a_search_from_the_rounded_relaxation_keeps_the_bound_true(lumpy, good_gap, monkeypatch):
+    path, optimum = lumpy
+    monkeypatch.setattr(model, "SMALL_UP_TO", 0)
+    monkeypatch.setattr(search, "_GOOD_GAP", good_gap)
+    study = ga.Study(path, commitment=True)
+    (day,) = DayPlanner(market_of(study.scenario, study.case, on_chains=False, with_plans=False)).planned_days()
+    assert day.cost.bound - 0.01 <= optimum <= day.cost.cost + 0.01
+    assert day.cost.cost <= 1.005 * optimum
 
 
 @pytest.mark.heavy(keep=["day_ahead"])
