@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Annotated, NamedTuple
 
 import numpy as np
@@ -316,6 +317,11 @@ class RegionDay:
         """The assets that set the order of the disclosure."""
         return self.listed_as or self.assets
 
+    @cached_property
+    def orders(self) -> tuple[list[int], list[int]]:
+        """The positions of the units, and of the stores, in the order of the disclosure."""
+        return _order(self.listed.units), _order(self.listed.stores)
+
     @property
     def horizon(self) -> int:
         """The number of intervals in the day and its look-ahead."""
@@ -363,7 +369,7 @@ def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[G
 
 def disclosure_of(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[GridState]) -> Disclosure:
     """Return what `disclose` encodes."""
-    unit_order, store_order = _order(day.listed.units), _order(day.listed.stores)
+    unit_order, store_order = day.orders
     names, alias = disclosed_order(day), site_aliases(day)
     later = day.ahead.reserves.requirements if day.ahead and day.ahead.reserves else ()
 
@@ -418,7 +424,7 @@ def _rehearsed(
 def disclosed_order(day: RegionDay) -> list[str]:
     """Return the names of the units, and then of the stores, in the order of the disclosure."""
     units, stores = day.listed.units, day.listed.stores
-    return [*(units[place].name for place in _order(units)), *(stores[place].name for place in _order(stores))]
+    return [*(units[place].name for place in day.orders[0]), *(stores[place].name for place in day.orders[1])]
 
 
 def site_aliases(day: RegionDay) -> dict[tuple[str, str], int]:
@@ -483,8 +489,8 @@ def own_plan(day: RegionDay, turn: Turn | bytes) -> Plan:
         raise CommitmentError(f"the turn has no plan for the units of region {day.region}; let every region decide")
     stores = found.store_plans
     plan = Plan.of(
-        (found.units[place] for place in np.argsort(_order(day.listed.units))),
-        [stores[place] for place in np.argsort(_order(day.listed.stores))],
+        (found.units[place] for place in np.argsort(day.orders[0])),
+        [stores[place] for place in np.argsort(day.orders[1])],
     )
     check_plan(assets, plan)
     return plan

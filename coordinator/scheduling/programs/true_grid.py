@@ -260,6 +260,7 @@ class TrueRows:
         self._margin_mw = margin_mw
         self._loss_share = loss_share
         self._intervals: list[_Interval] = []
+        self._on_feeds = [feeds.T for feeds in grid.feeds]
         self.balances: list[list[Balance]] = []
         self.keeps_centres = False
         """A search keeps them, so that the cuts of all its commitments stay."""
@@ -519,7 +520,7 @@ class TrueRows:
     def _terms(self, interval: _Interval, on_buses: FloatArray, on_excess: FloatArray | float) -> tuple[Terms, float]:
         """Return `on_buses @ (injection - excess) + on_excess @ excess` as an expression and a constant."""
         columns = interval.feeds
-        factors: FloatArray = on_buses @ self.grid.feeds[interval.number]
+        factors: FloatArray = self._on_feeds[interval.number] @ on_buses
         if interval.flow:
             columns = np.append(columns, interval.excess)
             factors = np.append(factors, (on_excess - on_buses) * _EXCESS_MW)
