@@ -26,6 +26,8 @@ _CAUTIOUS_STEP_SHARE = 0.9
 _LEAST_GAIN_PER_MWH = 2e-4
 _BLUR_PER_MWH = 4e-6
 """An interior point misses the marginal cost of a column by up to this much, times the size over its range."""
+_MOST_BLUR_PER_MWH = 0.05
+"""Even the smallest store follows a larger difference in price."""
 _RELATIVE_ERROR = 2.0**-21
 _MOST_HASTY_STEPS = 50
 _STALLED_TOLERANCE = 1e-8
@@ -129,6 +131,7 @@ def exact_optimum(
     boxed = columns[np.isfinite(lower[columns]) & np.isfinite(upper[columns])]
     centre = np.clip(guide, lower, upper)[boxed]
     blur_per_mwh = _BLUR_PER_MWH * size_w / ((upper - lower)[boxed] * unit_w).clip(LEAST_SIZE_W)
+    blur_per_mwh = blur_per_mwh.clip(max=_MOST_BLUR_PER_MWH)
     is_narrow = blur_per_mwh > _LEAST_GAIN_PER_MWH
     half_width_w = np.zeros(len(boxed))
     grows = np.ones(len(boxed), dtype=np.bool_)

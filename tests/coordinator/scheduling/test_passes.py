@@ -27,13 +27,15 @@ def test_a_replaced_row_leaves_the_same_of_two_equal_offers_running(first):
     assert program.duals()[[old, spare, between, new]].tolist() == pytest.approx([0, 0, 0, 20])
 
 
-@pytest.mark.parametrize(("dearer_per_mwh", "battery_mw"), [(0.01, 0.004), (1.0, 0.0)])
-def test_a_battery_beside_a_country_leaves_its_guide_only_for_a_notable_gain(dearer_per_mwh, battery_mw):
+@pytest.mark.parametrize(
+    ("size_w", "dearer_per_mwh", "battery_mw"), [(1e8, 0.01, 0.004), (1e8, 0.045, 0), (1e11, 0.06, 0), (0, 0.01, 0)]
+)
+def test_a_battery_beside_a_country_leaves_its_guide_only_for_a_notable_gain(size_w, dearer_per_mwh, battery_mw):
     """The guide of 100 MW blurs the cost of 10 kW by 4e-6 * 100 / 0.01 = 0.04 per MWh. The unit sets the price."""
     demand_mw = np.array([100.0])
     cost = np.array([20, 20 + dearer_per_mwh])
     arrays = ProgramArrays(cost, sp.csc_matrix([[1.0, 1.0]]), demand_mw, demand_mw, np.zeros(2), np.array([200, 0.01]))
     guide_mw = np.array([99.996, 0.004])
-    optimum = exact_optimum(LinearProgram(*arrays), arrays, guide_mw, np.arange(2), unit_w=1e6, size_w=1e8)
+    optimum = exact_optimum(LinearProgram(*arrays), arrays, guide_mw, np.arange(2), unit_w=1e6, size_w=size_w)
     assert optimum.columns.tolist() == pytest.approx([100 - battery_mw, battery_mw], abs=5e-6)
     assert optimum.duals.tolist() == pytest.approx([20])
