@@ -6,7 +6,7 @@ same result.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -52,6 +52,7 @@ class Program(Formulation):
         self._passed_rows: list[int] = []
         self._passed_blocks = 0
         self._released: list[int] = []
+        self._successors: dict[int, int | None] = {}
         self._later_entries: list[Entries] = []
 
     def columns_in(self, rows: Sequence[int], coefficient: float) -> range:
@@ -83,6 +84,31 @@ class Program(Formulation):
         self._highs.changeRowsBounds(len(rows), self._places(rows), -endless, endless)
         self._released += rows
 
+    def replace_rows(self, successors: Mapping[int, int | None]) -> None:
+        """Drop some rows that are not lazy. A row's successor, if it has one, takes its place in the basis.
+
+        Without that, the solver would choose anew among equal plans, which takes long and calls for further rows.
+        """
+        self._successors |= successors
+        self._released += successors
+
+    def _drop_replaced_rows(self) -> None:
+        if not self._successors:
+            return
+        basis = self._highs.getBasis()
+        states = dict(zip(self._passed_rows, basis.row_status, strict=False))
+        places = np.sort(self._places([*self._successors]))
+        self._highs.deleteRows(len(places), places)
+        self._passed_rows = [row for row in self._passed_rows if row not in self._successors]
+        if basis.valid:
+            for row, successor in self._successors.items():
+                if successor is not None:
+                    states[successor] = states[row]
+            basis.row_status = [states[row] for row in self._passed_rows]
+            basis.alien = True
+            self._highs.setBasis(basis)
+        self._successors = {}
+
     def _places(self, rows: Sequence[int]) -> np.ndarray:
         """Return the positions of rows in the solver."""
         places = np.zeros(self.row_count, dtype=np.int32)
@@ -108,6 +134,10 @@ class Program(Formulation):
         duals = np.zeros(self.row_count)
         duals[self._passed_rows] = self._highs.getSolution().row_dual
         return duals
+
+    def reduced_costs(self) -> FloatArray:
+        """Return the least that each column adds to the last optimum of `relaxed` if it rises by 1."""
+        return np.array(self._highs.getSolution().col_dual)
 
     def chosen_duals(self, market: SolvedMarket, values: FloatArray, intervals: int) -> FloatArray:
         """Return the duals that the price rule chooses for this optimum in MW. The program loses its bounds."""
@@ -157,6 +187,7 @@ class Program(Formulation):
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
         self._pass_on()
+        self._drop_replaced_rows()
         while self._add_broken(solved := self._optimum()):
             pass
         return solved
@@ -178,9 +209,15 @@ class Program(Formulation):
             raise InfeasibleError(f"{problem}; check their state before the day") from None
         return _solved(self._highs, self._highs.getInfo().objective_function_value)
 
-    def search(self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int) -> Solved:
-        """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError."""
+    def search(
+        self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int, *, only_branches: bool = False
+    ) -> Solved:
+        """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError.
+
+        A search that `only_branches` does without the solver's own searches near the relaxation.
+        """
         self._pass_on()
+        self._drop_replaced_rows()
         highs, columns = _solver(), whole.astype(np.int32)
         highs.passModel(self._highs.getLp())
         for rows in self._waiting:
@@ -188,6 +225,8 @@ class Program(Formulation):
         highs.changeColsIntegrality(len(whole), columns, np.ones(len(whole), dtype=np.uint8))
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
+        for option in ("mip_heuristic_run_rens", "mip_find_analytic_centre"):
+            highs.setOptionValue(option, not only_branches)
         if start is not None:
             highs.setSolution(len(whole), columns, start)
         run_solver(highs)
