@@ -79,8 +79,9 @@ def choose_sizes(
         kept = journal.rounds if journal else []
         resumed = f", after {count_of(len(kept), '[round|rounds]')}" * bool(kept)
         years = count_of(len(inputs.years), "weather [year|years]")
-        periods = f" of {len(inputs.periods)} periods" * (len(inputs.periods) > 1)
-        tasks.say(f"sizing {count_of(len(named.all), '[candidate|candidates]')} in {years}{periods}{resumed}")
+        if (periods := len(inputs.periods)) > 1:
+            years = f"{periods} periods" + f", with {years} in all" * (len(inputs.years) > periods)
+        tasks.say(f"sizing {count_of(len(named.all), '[candidate|candidates]')} in {years}{resumed}")
         with held_years(inputs.years, tasks) as ask:
             planner = _Planner(inputs, named, ask, journal, tasks.say, end_s)
             try:
