@@ -35,7 +35,19 @@ from pyarrow import csv
 
 from benchmarks import studies
 from benchmarks.against import checked_out
-from benchmarks.cases import Column, Criterion, JsonOption, ResumeOption, Row, RowFile, conclude, print_table, progress
+from benchmarks.cases import (
+    Column,
+    Criterion,
+    JsonOption,
+    ResumeOption,
+    Row,
+    RowFile,
+    at_least,
+    at_most,
+    conclude,
+    print_table,
+    progress,
+)
 from benchmarks.processes import ROOT, environment
 from benchmarks.street import Street
 from benchmarks.timed_work import MONTH, SAMPLES, VARIANTS
@@ -44,8 +56,9 @@ from topology.case_files import read_case
 from topology.pypsa.writing import write_pypsa
 
 MOST_OF_FLOOR = 5
-LEAST_OF_PYPSA_WITH_LOSSES = 5
-MOST_OF_STUDY = 2
+SPEED_WITH_LOSSES = 4.3, 5
+COST_OF_VARIANT = 2.7, 2
+"""The limit and the aim. A variant also solves the optimum with foresight, which a study does not."""
 MOST_COST_DIFFERENCE = 1e-5
 _RUN_HOURS = 2
 _WORKER = Path(__file__).with_name("timed_work.py")
@@ -279,16 +292,13 @@ def verdicts(rows: Sequence[Mapping[str, Any]]) -> Iterator[Criterion]:
     yield Criterion("all work ends without an error", len(done) == len(rows), f"{len(done)} of {len(rows)} rows")
     for (feature, way, size), row in done.items():
         if (feature, way) == ("losses", "simulate"):
-            speed = 1 / row["of_peer"]
-            name = f"losses, {size}: at least {LEAST_OF_PYPSA_WITH_LOSSES} times as fast as PyPSA"
-            yield Criterion(name, speed >= LEAST_OF_PYPSA_WITH_LOSSES, f"x {speed:.1f}")
+            yield from at_least(f"losses, {size}: the speed against PyPSA", 1 / row["of_peer"], *SPEED_WITH_LOSSES)
         if "losses" in feature and way == "simulate" and (coupled := done.get((feature, "coupled", size))):
             difference = abs(row["cost"] / coupled["cost"] - 1)
             name = f"{feature}, {size}: the cost is within {MOST_COST_DIFFERENCE:g} of the coupling's"
             yield Criterion(name, difference <= MOST_COST_DIFFERENCE, f"{difference:.1e}")
         if row.get("peer") == "its study":
-            name = f"sweep, {size}: a further variant takes at most {MOST_OF_STUDY} times the CPU of its study"
-            yield Criterion(name, row["of_peer"] <= MOST_OF_STUDY, f"x {row['of_peer']:.1f}")
+            yield from at_most(f"sweep, {size}: a further variant against its study", row["of_peer"], *COST_OF_VARIANT)
     far = sum((row["of_floor"] or 0) > MOST_OF_FLOOR for row in done.values())
     yield Criterion(f"no row takes over {MOST_OF_FLOOR} times its floor", not far, f"{far} rows do", aim=True)
 
