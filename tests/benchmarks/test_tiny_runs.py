@@ -95,8 +95,8 @@ FORKED_RUNS = (
     ),
     Run(
         "features --sizes tiny --hours 2 --seed 2 --only '^losses: (simulate|coupled)|^plain: gridaccord clear'",
-        "PASS  all work ends without an error: 3 of 3 .*\n.*PyPSA.*\nPASS  losses, tiny: the cost",
-        "as fast as PyPSA",
+        "PASS  all work ends without an error: 3 of 3 .*\n(.*PyPSA.*\n){2}PASS  losses, tiny: the cost",
+        "speed against PyPSA",
     ),
     Run("features --scenario examples/tie_line/base.yaml --against HEAD", r"base.yaml .*\d\.\d\d . +\d\.\d\d . - "),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
