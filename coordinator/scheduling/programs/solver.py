@@ -24,6 +24,7 @@ from topology.units import W_PER_MW
 _FEASIBLE = 1e-7
 """The tolerance of HiGHS for a row."""
 _DEVEX = 1
+_TRIED_BRANCHES = 8
 
 
 class Solved(NamedTuple):
@@ -210,11 +211,19 @@ class Program(Formulation):
         return _solved(self._highs, self._highs.getInfo().objective_function_value)
 
     def search(
-        self, whole: IntArray, start: FloatArray | None, gap: float, nodes: int, *, only_branches: bool = False
+        self,
+        whole: IntArray,
+        start: FloatArray | None,
+        gap: float,
+        nodes: int,
+        *,
+        only_branches: bool = False,
+        saves_nodes: bool = False,
     ) -> Solved:
         """Return the best solution found in which these columns are whole, beginning at `start`. Raises SolverError.
 
-        A search that `only_branches` does without the solver's own searches near the relaxation.
+        A search that `only_branches` does without the solver's own searches near the relaxation. One that `saves_nodes`
+        tries its branches first, which takes more time for each node.
         """
         self._pass_on()
         self._drop_replaced_rows()
@@ -225,6 +234,7 @@ class Program(Formulation):
         highs.changeColsIntegrality(len(whole), columns, np.ones(len(whole), dtype=np.uint8))
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
+        highs.setOptionValue("mip_pscost_minreliable", _TRIED_BRANCHES if saves_nodes else 0)
         for option in ("mip_heuristic_run_rens", "mip_find_analytic_centre"):
             highs.setOptionValue(option, not only_branches)
         if start is not None:
@@ -267,7 +277,6 @@ _SEARCH = [
     ("mip_heuristic_run_feasibility_jump", False),
     ("mip_heuristic_run_rins", False),
     ("mip_heuristic_run_root_reduced_cost", False),
-    ("mip_pscost_minreliable", 0),
     ("mip_allow_restart", False),
 ]
 """These parts of the search take more time than they gain, because it begins close to the optimum."""

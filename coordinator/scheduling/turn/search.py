@@ -272,9 +272,14 @@ class Search:
         """
         self._set_free(free)
         start = self._on[self._whole]
+        saves_nodes = False
         while True:
             allowed = max(min(nodes, self.effort.nodes - self._used_nodes), 1)
-            searched = self.day.program.search(self._whole, start, self.tolerance, allowed, only_branches=only_branches)
+            searched = self.day.program.search(
+                self._whole, start, self.tolerance, allowed, only_branches=only_branches, saves_nodes=saves_nodes
+            )
+            # A small day has to prove its optimum again, with the nodes that are left.
+            saves_nodes = is_small_day(self.day.disclosures)
             self._used_nodes += searched.nodes
             start = searched.values[self._whole].round()
             is_true = not self.day.add_limits(searched) and self.day.rows.is_linear
