@@ -241,7 +241,7 @@ def _in_sold_island(
     then = sum(share for bus, share in shares.items() if sold_in.get(bus) == sold_in[terminal])
     now = sum(share for bus, share in shares.items() if island_of[bus] == island_of[terminal])
     scale = 1 + np.abs(factors) / 2**FACTOR_BITS * (then - now) / shares[terminal]
-    return np.divide(factors, scale, out=np.zeros_like(factors), where=scale > 1e-6)
+    return np.asarray(np.divide(factors, scale, out=np.zeros_like(factors), where=scale > 1e-6))
 
 
 def _priced_room(outcome: PublicOutcome, region: int, flow_w: list[int]) -> Iterator[_Limit]:
