@@ -113,9 +113,11 @@ ifeq ($(UV),$(OWN_UV))
 endif
 	@touch $@
 
+# The installation leaves a core idle. It compiles the source meanwhile, which the first run would otherwise wait for.
+SOURCE := gridaccord_base topology coordinator actors gridaccord
 $(RUNS): $(MADE)
 	@echo "installing the libraries that a run needs"
-	@$(call install_packages,--require-hashes --requirement requirements-run.lock)
+	@$(BIN)/python -m compileall -q $(SOURCE) & $(call install_packages,--require-hashes --requirement requirements-run.lock)
 	@$(call install_packages,--no-deps --no-build-isolation --editable .)
 	@touch $@
 
