@@ -9,7 +9,8 @@ A clock time is a number of seconds since the midnight that begins 1970 on that 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import date
+from datetime import date, datetime
+from zoneinfo import ZoneInfo
 
 import numpy as np
 
@@ -27,10 +28,23 @@ _DECIMALS = 12
 """The mean of equal values must not differ from them by a rounding error."""
 
 
+def _has_local_times(series: Series, zone: str) -> bool:
+    """Return whether the times are those of a local clock. Without an offset, only the zone of a place shows that."""
+    if any(series.offsets_s):
+        return True
+    is_place = "/" in zone and not zone.startswith("Etc/")
+    return is_place and not any(
+        datetime.fromtimestamp(start_s, ZoneInfo(zone)).utcoffset() for start_s in series.starts_s
+    )
+
+
 class Calendar:
     """The time in a feeder's file for each interval of a case. Errors name the `place`. Raises ConfigurationError."""
 
-    def __init__(self, of_file: Series, of_case: Series, entry: AttachedFeeder, place: str) -> None:
+    def __init__(
+        self, of_file: Series, of_case: Series, entry: AttachedFeeder, place: str, zones: tuple[str, str] = ("", "")
+    ) -> None:
+        """`zones` has the time zones that the file and the case state, if any."""
         self._file = of_file
         self._case = of_case
         self._place = place
@@ -38,7 +52,7 @@ class Calendar:
         self._curve = Curve.of_series(of_file, [])
         self._starts_s = np.array(of_file.starts_s)
         self._ends_s = self._starts_s + of_file.durations_s
-        self._is_local = any(of_file.offsets_s) and any(of_case.offsets_s)
+        self._is_local = all(map(_has_local_times, (of_file, of_case), zones))
         self._file_offsets_s = np.array(of_file.offsets_s) * self._is_local
         self._case_offsets_s = np.array(of_case.offsets_s) * self._is_local
         self._first_clock_s = int(self._starts_s[0] + self._file_offsets_s[0])

@@ -81,7 +81,8 @@ class _Template:
         series = file.table.completed(str(entry.case)) if file.series else _times_of(case.table)
         # Batteries and roofs get their sizes from the whole profiles, so that these do not depend on the case's days.
         feeder = with_parts_apart(replace(file, series=series if series else ()))
-        self._calendar = Calendar(series, case.table, entry, place) if series else None
+        zones = file.time_zone, case.time_zone
+        self._calendar = Calendar(series, case.table, entry, place, zones) if series else None
         if self._calendar:
             feeder = replace(feeder, series=self._calendar.cut(feeder.table))
         feeder = with_batteries_as_stores(feeder)

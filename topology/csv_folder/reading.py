@@ -131,7 +131,7 @@ def read_csv_folder(path: Path) -> Case:
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
     assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
-    case = Case(grid, costs, series, stores=stores, costs_assumed=assumed)
+    case = Case(grid, costs, series, stores=stores, costs_assumed=assumed, time_zone=folder.notation.time_zone or "")
     if _choice(system, "store_names", ("prefixed", "ids")) == "ids":
         batteries = tuple(UnitStore(*store) for store in stores if store.id in grid.resource_names)
         others = tuple(UnitStore(*store) for store in stores if store.id not in grid.resource_names)

@@ -177,3 +177,19 @@ def test_a_copy_has_the_local_hours_of_a_case_that_begins_before_both_changes():
     joined = with_feeders(case, [entry], {entry.case: file}, 0)
     assert joined.table.columns["demand", "lane-001-house"][-24:] * 1000 == pytest.approx(DAY)
     assert "to 2031-10-25T00:00:00+02:00, at the same local time of day" in "".join(joined.diagnostics)
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize(("zone", "hours"), [("Europe/London", [12, 13]), ("UTC", [11, 12])])
+def test_a_stated_zone_tells_a_british_winter_from_utc(tmp_path, zone, hours):
+    """Summer time has begun on 28 March 2016, but not on 28 March 2030."""
+    london = ZoneInfo("Europe/London")
+    days = moments("2016-03-28", "2016-03-30", london)
+    roof = series(days, lambda start: 0.2 * (start.hour in (12, 13)), ("available", "roof"))
+    write_csv_folder(replace(lane(), series=roof), tmp_path / "lane")
+    price = series(moments("2030-03-28", "2030-03-29", london), lambda _: 50, ("marginal_cost", "gas"))
+    write_csv_folder(replace(town(), series=price), tmp_path / "town")
+    with (tmp_path / "town/system.csv").open("a", encoding="utf-8") as system:
+        system.write(f"time_zone,{zone}\n")
+    study = ga.Study(tmp_path / "town", feeders=[{"case": tmp_path / "lane", "buses": ["a"]}])
+    assert np.flatnonzero(study.case.table.columns["available", "lane-001-roof"]).tolist() == hours
