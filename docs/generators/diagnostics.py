@@ -1,10 +1,10 @@
-"""The codes of diagnostics, with one table for each kind, and a list of those that only stored data has."""
+"""The codes of diagnostics, with one table for each kind, and one for those that only stored data has."""
 
 from __future__ import annotations
 
 import re
 
-from docs.generators.text import code_paragraph, inline, table
+from docs.generators.text import inline, table
 from gridaccord.strictness import RETIRED_CODES, all_codes
 from gridaccord_base.diagnostics import MARKET, Code, Kind
 
@@ -18,8 +18,10 @@ def code_tables() -> dict[str, str]:
         )
         for kind in Kind
     }
-    stored = {*RETIRED_CODES, *(code.name for code in all_codes() if _is_of_earlier_rules(code))}
-    return tables | {"codes-stored": code_paragraph(sorted(stored))}
+    raised = dict.fromkeys(RETIRED_CODES, "never")
+    raised |= {code.name: "only for stored data" for code in all_codes() if _is_of_earlier_rules(code)}
+    rows = ([f"`{name}`", when] for name, when in sorted(raised.items()))
+    return tables | {"codes-stored": table(["Code", "Raised"], rows)}
 
 
 def _is_of_earlier_rules(code: Code) -> bool:

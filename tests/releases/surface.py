@@ -213,8 +213,6 @@ def listed_lines():
             yield f"listed {kind} {name}"
             if kind == "run-tables":
                 yield from (f"listed {kind} {name} {one}" for one in re.findall(r"`(\w+)`", rest.split(" | ")[-1]))
-    stored = re.search(r"<!-- generated: codes-stored -->\n\n((?:`.*\n)+)", text("docs/reference/diagnostics.md"))
-    yield from (f"listed codes {name}" for name in re.findall(r"`([^`]+)`", stored[1]))
 
 
 @cache
