@@ -115,7 +115,9 @@ class Utility:
         names = sorted({*self.loads} - {*without_offer})
         offers = Offers(interval, tuple((name, Curve(-self.offer_w, ())) for name in names))
         assert not self.block((OFFERS, offers.encode()), self.chain.statement(Topic(interval, Step.GATE), b"")).code
-        rows = tuple(Scheduled(name, -self.offer_w, price) for name in names)
+        # The chain adds a standing offer for each silent load.
+        offered = sorted({*self.loads} - {*self.books.unoffered(interval)})
+        rows = tuple(Scheduled(name, -self.offer_w, price) for name in offered)
         schedule = Schedule(0, rows, tuple(Scheduled(name, 0, price) for name in self.books.unoffered(interval)))
         assert not self.block(self.chain.statement(Topic(interval, Step.SCHEDULE, ALONE), schedule.encode())).code
 
