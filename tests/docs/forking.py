@@ -144,7 +144,7 @@ def _run(program: str, *arguments: str) -> None:
 
 def _note_plots(script: Path) -> None:
     """Write the points of all lines and bars that a script has plotted beside it. `pictures.py` compares them."""
-    if pyplot := sys.modules.get("matplotlib.pyplot"):
+    if (pyplot := sys.modules.get("matplotlib.pyplot")) and pyplot.get_fignums():
         axes = [one for number in pyplot.get_fignums() for one in pyplot.figure(number).axes]
         points = [line.get_xydata() for one in axes for line in one.lines]
         points += [bar.get_bbox().get_points() for one in axes for bar in one.patches]
