@@ -94,7 +94,7 @@ class _Flows:
     traded: Sequence[Quantity] = ()
     is_trade_estimated: BoolArray | bool = False
     is_share_estimated: BoolArray | tuple[bool, bool] = (False, False)
-    """Whether any member's estimate can change `bought_wh`, and `sold_wh`."""
+    """True where a member's estimate can change the energy: one row for `bought_wh`, and one for `sold_wh`."""
     peaks: Metered | None = None
     """The import from which peaks are read, if it is not the metered one."""
 
