@@ -35,6 +35,7 @@ RETIRED_CODES = {
     "price-set-by-rounding",
     "reactive-power-in-price",
     "readings-need-amendments",
+    "reservoir-ignored",
     "sizes-idle-line",
     "store-outside-plan",
     "store-price-in-feeder",

@@ -279,12 +279,11 @@ CORRECTION_TABLE_MISSING = Code(
     "add the table, or remove its number from the transformer",
     _GRID,
 )
-RESERVOIR_IGNORED = Code(
-    "reservoir-ignored",
-    Kind.INEXACT_RESULT,
-    "a unit of RTS-GMLC uses its inflow at once, without its reservoir",
-    "write the case as a folder with `gridaccord convert`, and replace the unit by a store with an inflow",
-    MARKET,
+RESERVOIR_RULE = Code(
+    "reservoir-rule",
+    Kind.EVENT,
+    "a unit of RTS-GMLC stores the inflow above its maximum, and offers it as soon as it can",
+    "to let prices choose the hours, `convert` the case, and replace the unit by a store with an inflow",
 )
 ACTUAL_FILE_MISSING = Code(
     "actual-file-missing",

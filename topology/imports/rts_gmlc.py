@@ -128,8 +128,8 @@ def read_rts_gmlc(path: Path) -> Case:
     slacks = {row.text("bus_id") for row in tables["bus.csv"] if row.text("bus_type", "").lower() == "ref"}
     stores = _add_units(draft, tables["gen.csv"], {row.text("gen_uid"): row for row in reservoirs}, slacks)
     pointers = _pointers(tables[_POINTERS])
-    unit_of_reservoir = {row.text("storage"): row.text("gen_uid") for row in reservoirs}
-    series = _series(folder, pointers, draft, unit_of_reservoir)
+    by_name = {row.text("storage"): row for row in reservoirs}
+    series = _series(folder, pointers, draft, by_name)
     commitment = _commitment(folder, tables, draft, series)
     draft.warnings += folder.warnings
     case = _with_outage_rates(draft.case(), tables)
@@ -137,9 +137,7 @@ def read_rts_gmlc(path: Path) -> Case:
         if remedy := store_remedy(store, case.grid):
             raise GridError(str(path), f"store {store.id}", "is not valid", remedy)
     if _real_time(folder, tables[_POINTERS]):
-        case = replace(
-            case, actual=Actual("REAL_TIME", partial(_actual, folder.path.absolute(), draft, unit_of_reservoir))
-        )
+        case = replace(case, actual=Actual("REAL_TIME", partial(_actual, folder.path.absolute(), draft, by_name)))
     return replace(case, series=series, stores=tuple(stores), commitment=commitment)
 
 
@@ -376,13 +374,13 @@ def _later_pointers(rows: Sequence[Row]) -> list[Row]:
     return [*filter(_is_read, later)]
 
 
-def _actual(path: Path, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> tuple[Series, list[Diagnostic]]:
+def _actual(path: Path, draft: Draft, reservoirs: Mapping[str, Row]) -> tuple[Series, list[Diagnostic]]:
     folder = Folder(path, Notation())
     pointers, files = _later_pointers(rows := _rows(folder, _POINTERS)), _real_time(folder, rows)
     missing = sorted({row.text("data_file").rpartition("/")[2] for row in pointers if row.line not in files})
     problem = "real-time [file is|files are] missing, so the forecasts are used instead"
     warnings = [codes.ACTUAL_FILE_MISSING.counted(problem, missing)] if missing else []
-    return _series(folder, [row for row in pointers if row.line in files], draft, unit_of_reservoir), warnings
+    return _series(folder, [row for row in pointers if row.line in files], draft, reservoirs), warnings
 
 
 def _is_read(pointer: Row) -> bool:
@@ -401,7 +399,7 @@ def _data_file(folder: Folder, pointer: Row) -> Path:
     return file
 
 
-def _series(folder: Folder, chosen: Sequence[Row], draft: Draft, unit_of_reservoir: Mapping[str, str]) -> Series:
+def _series(folder: Folder, chosen: Sequence[Row], draft: Draft, reservoirs: Mapping[str, Row]) -> Series:
     by_file = grouped((_data_file(folder, pointer), pointer) for pointer in filter(_is_read, chosen))
     times: list[datetime] = []
     columns: dict[Key, FloatArray] = {}
@@ -412,11 +410,30 @@ def _series(folder: Folder, chosen: Sequence[Row], draft: Draft, unit_of_reservo
         if not times or sorted(own_times) != times:
             raise table.error(None, "periods are missing or repeated", "give all series the same periods, each once")
         order = sorted(range(len(times)), key=own_times.__getitem__)
-        names = [unit_of_reservoir.get(pointer.text("object"), pointer.text("object")) for pointer in pointers]
+        objects = [pointer.text("object") for pointer in pointers]
+        names = [reservoirs[name].text("gen_uid") if name in reservoirs else name for name in objects]
         values = table.numbers(*map(table.position, names))[order].T.copy()
         for pointer, name, values_mw in zip(pointers, names, values, strict=True):
             columns.update(_columns(draft, pointer, name, values_mw))
+            own = (row for row in reservoirs.values() if row.text("gen_uid") == name)
+            if keyword(pointer.text("parameter")) == "natural_inflow" and (reservoir := next(own, None)):
+                draft.note("[unit uses its|units use their] reservoir as early as possible", name, codes.RESERVOIR_RULE)
+                columns["available", name] = _released_mw(values_mw, times, reservoir, draft.units[name].max_mw)
     return Series(tuple(time.isoformat() for time in times), columns)
+
+
+def _released_mw(inflow_mw: FloatArray, times: Sequence[datetime], reservoir: Row, max_mw: float) -> FloatArray:
+    """Return the power of a unit that runs at its maximum as long as it can, and stores the rest of its inflow.
+
+    This is how a solar thermal plant runs without a price signal: its tank carries it into the evening.
+    """
+    step_h = (times[1] - times[0]).total_seconds() / SECONDS_PER_HOUR if len(times) > 1 else 1.0
+    max_mwh, level_mwh = (1000 * reservoir.number(f"{one}_volume_gwh", 0.0) for one in ("max", "initial"))
+    released_mw = []
+    for arriving_mw in inflow_mw.tolist():
+        released_mw.append(min(max_mw, arriving_mw + level_mwh / step_h))
+        level_mwh = min(max_mwh, level_mwh + (arriving_mw - released_mw[-1]) * step_h)
+    return np.array(released_mw).round(6).clip(0)
 
 
 def _times(table: Table, columns: Sequence[str] = _TIME_COLUMNS) -> list[datetime]:
@@ -443,6 +460,4 @@ def _columns(draft: Draft, pointer: Row, name: str, values_mw: FloatArray) -> It
         return
     if name not in draft.units:
         raise pointer.error(f"unit {name} is not in gen.csv", "add it, or remove this row")
-    if parameter == "natural_inflow":
-        draft.note("[unit uses its|units use their] inflow at once, without a reservoir", name, codes.RESERVOIR_IGNORED)
     yield (_QUANTITIES[parameter], name), values_mw

@@ -98,9 +98,24 @@ def test_real_time_series_count_if_there_are_no_others(tmp_path):
     assert ({*series.durations_s}, series.columns["available", "wind"][:3].tolist()) == ({300}, [1, 2, 3])
 
 
-def test_a_reservoir_and_a_missing_real_time_file_cast_doubt(tmp_path):
-    pointers = WHOLE["timeseries_pointers"].replace("PMax MW", "Natural_Inflow")
-    pointers += "REAL_TIME,Generator,wind,PMax MW,50,../Series/day.csv\n"
+@pytest.mark.parametrize(
+    ("periods", "wanted_mw"), [(24, [30, 50, 50, 50, 30, 0]), (48, [40, 50, 50, 50, 50, 40])], ids=["hours", "halves"]
+)
+def test_a_tank_keeps_the_inflow_above_the_maximum_until_the_sun_has_set(tmp_path, periods, wanted_mw):
+    """The unit has 50 MW, and a tank of 80 MWh that begins with 10. With whole hours, the tank overflows."""
+    inflow_mw = [20, 120, 120] + [0] * (periods - 3)
+    day = "Year,Month,Day,Period,1,wind\n" + "".join(f"2020,1,1,{n},50,{mw}\n" for n, mw in enumerate(inflow_mw, 1))
+    files = {
+        "timeseries_pointers": WHOLE["timeseries_pointers"].replace("wind,PMax MW", "tank,Natural_Inflow"),
+        "storage": WHOLE["storage"] + "wind,tank,0.08,0.01,head\n",
+        "../Series/day": day,
+    }
+    case = read_case(written(tmp_path, WHOLE | files))
+    assert case.table.columns["available", "wind"][:7].tolist() == [*wanted_mw, 0]
+    assert raised("reservoir-rule", case.diagnostics).subjects == ("wind",)
+
+
+def test_a_missing_real_time_file_casts_doubt(tmp_path):
+    pointers = WHOLE["timeseries_pointers"] + "REAL_TIME,Generator,wind,PMax MW,50,../Series/day.csv\n"
     case = read_case(written(tmp_path, WHOLE | {"timeseries_pointers": pointers}))
-    assert raised("reservoir-ignored", case.diagnostics).subjects == ("wind",)
     assert raised("actual-file-missing", case.actual.content[1]).subjects == ("absent.csv",)
