@@ -65,6 +65,7 @@ class Identity:
     burns_fuel: bool = False
     has_withdrawal_cost: bool = False
     """See `topology.grid.Resource`."""
+    keeps_saved: bool = False
 
     @property
     def is_demand(self) -> bool:
@@ -94,7 +95,7 @@ def unit_identities(grid: Grid) -> dict[str, Identity]:
     for unit in grid.resources:
         role = _role_of_unit(unit.kind, unit.bus in grid.bus_position, unit.min_mw, unit.max_mw)
         identities[grid.resource_names[unit.id]] = Identity(
-            role, unit.id, unit.kind, has_withdrawal_cost=unit.has_withdrawal_cost
+            role, unit.id, unit.kind, has_withdrawal_cost=unit.has_withdrawal_cost, keeps_saved=unit.keeps_saved
         )
     return identities
 

@@ -40,6 +40,7 @@ class Resources:
         self.gives_back = flags(lambda identity: identity.gives_back)
         self.burns_fuel = flags(lambda identity: identity.burns_fuel)
         self.has_withdrawal_cost = flags(lambda identity: identity.has_withdrawal_cost)
+        self.keeps_saved = flags(lambda identity: identity.keeps_saved)
         self.can_be_curtailed = ~(self.is_store | self.is_converter)
         self.follows_weather = flags(lambda identity: follows_weather(identity.kind)) & self.is_unit
 

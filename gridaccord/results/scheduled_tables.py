@@ -196,7 +196,10 @@ class ScheduledTables:
         return np.array([of_site.get(one.bus, 1.0) for region in self._regions for one in region.resources.values()])
 
     def _identities(self, run: Path, network: DcNetwork) -> dict[tuple[str, str], Identity]:
-        """Only the case tells what a unit is that withdraws, or has the kind of a store. It is read only for these."""
+        """Only the case tells what a unit is that withdraws, has the kind of a store, or offers below 0.
+
+        It is read only for these.
+        """
         registered = {
             (region.name, name): identity
             for region in self._regions
@@ -207,6 +210,11 @@ class ScheduledTables:
             for _, interval, region in self._schedules()
             for row in region.schedules[interval].schedule.rows
         ) or any(one.role is Role.STORE and name not in self._stores for (_, name), one in registered.items())
+        is_in_doubt = is_in_doubt or any(
+            curve.steps and curve.steps[0].price_micro_per_mwh < 0
+            for _, interval, region in self._schedules()
+            for curve in region.offers[interval].values()
+        )
         known = market.identities if is_in_doubt and (market := trusted_market(run)) else {}
         return {(region, name): known.get(name, identity) for (region, name), identity in registered.items()}
 

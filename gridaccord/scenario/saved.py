@@ -89,7 +89,8 @@ def at_saved_point(case: Case, network: DcNetwork) -> Case:
         limits_w, saved_w = (watts(unit.min_mw), watts(unit.max_mw)), power_w[unit.id]
         ends_w = sorted({min(*limits_w, saved_w), saved_w, max(*limits_w, saved_w)})
         points = tuple((end_w / W_PER_MW, abs(end_w - saved_w) / W_PER_MW) for end_w in ends_w)
-        widened = replace(unit, min_mw=points[0][0], max_mw=points[-1][0], saved_mw=saved_w / W_PER_MW)
+        widened = replace(unit, min_mw=points[0][0], max_mw=points[-1][0])
+        widened = replace(widened, saved_mw=saved_w / W_PER_MW, keeps_saved=True)
         # Costs count from the saved power. Those of a unit that can withdraw would otherwise count from 0 MW.
         units.append(replace(widened, has_withdrawal_cost=True) if ends_w[0] < 0 else widened)
         costs += [CostRow(unit.id, points=points)] * (len(points) > 1)

@@ -87,7 +87,9 @@ class Book:
         if resources:
             # A unit that also buys, such as a neighbouring market, loses no energy if its price is negative.
             is_free &= ~(resources.is_unit & (self.fixed_w < 0))[self.owner]
-            is_free |= resources.follows_weather[self.owner]
+            # The steps up to a saved power have a negative price, and only they show what the weather allows.
+            by_weather = resources.follows_weather[self.owner]
+            is_free = np.where(resources.keeps_saved[self.owner], is_free & by_weather, is_free | by_weather)
         unused_w = np.maximum(self.fixed_w + self.by_resource(self.width_w * is_free) - np.maximum(power_w, 0), 0)
         return np.asarray(unused_w * resources.can_be_curtailed if resources else unused_w)
 

@@ -87,6 +87,17 @@ def test_a_run_keeps_the_saved_dispatch_and_the_saved_flow_of_a_link(tmp_path):
     run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified
     assert run.dispatch.iloc[0][["swing", "spare", "city"]].tolist() == pytest.approx([135, 0, 65], abs=1e-5)
+    assert run.totals["curtailed_mwh"] == 0
+
+
+@pytest.mark.parametrize(("kind", "curtailed_mw"), [("gas", 0), ("wind", 15)])
+def test_only_the_redispatch_of_wind_and_sun_is_curtailment(tmp_path, kind, curtailed_mw):
+    """The unit at `a` goes from 150 to 135 MW. The saved point says that the wind gives no more than 150 MW."""
+    swing = Resource("swing", "a", 0, 300, kind=kind, saved_mw=153, slack=True)
+    folder = triangle(tmp_path, resources=(swing, Resource("city", "c", 20, 300, saved_mw=50)))
+    result = gridaccord("clear", folder, "--json").json
+    assert sum(one["curtailed_mw"] for one in result["dispatch"]) == pytest.approx(curtailed_mw, abs=1e-5)
+    assert ga.Study(folder).simulate().totals["curtailed_mwh"] == pytest.approx(curtailed_mw, abs=1e-5)
 
 
 def test_without_a_slack_units_share_the_losses_and_may_stay_beyond_their_limits(tmp_path):
