@@ -52,7 +52,9 @@ class Calendar:
         self._curve = Curve.of_series(of_file, [])
         self._starts_s = np.array(of_file.starts_s)
         self._ends_s = self._starts_s + of_file.durations_s
-        self._is_local = all(map(_has_local_times, (of_file, of_case), zones))
+        file_is_local, case_is_local = map(_has_local_times, (of_file, of_case), zones)
+        self._is_local = file_is_local and case_is_local
+        self._alone_in_utc = "" if file_is_local == case_is_local else "the case" if file_is_local else "its file"
         self._file_offsets_s = np.array(of_file.offsets_s) * self._is_local
         self._case_offsets_s = np.array(of_case.offsets_s) * self._is_local
         self._first_clock_s = int(self._starts_s[0] + self._file_offsets_s[0])
@@ -96,6 +98,9 @@ class Calendar:
             [first] = self._curve.times(self._from_s[:1])
             clock = "local time of day" if self._is_local else "time of day in UTC"
             yield f"its profiles are moved from {first} to {self._case.times[0]}, at the same {clock}"
+        if self._alone_in_utc:
+            remedy = "if these are local times, such as of a British winter, state `time_zone` in system.csv"
+            yield f"its profiles keep their time in UTC, because {self._alone_in_utc} has times in UTC; {remedy}"
         if self._repeats:
             yield f"its profiles repeat every {self._whole_days_s // SECONDS_PER_HOUR} hours"
         own_s = min(self._file.durations_s)

@@ -193,3 +193,4 @@ def test_a_stated_zone_tells_a_british_winter_from_utc(tmp_path, zone, hours):
         system.write(f"time_zone,{zone}\n")
     study = ga.Study(tmp_path / "town", feeders=[{"case": tmp_path / "lane", "buses": ["a"]}])
     assert np.flatnonzero(study.case.table.columns["available", "lane-001-roof"]).tolist() == hours
+    assert ("the case has times in UTC" in "".join(study.case.diagnostics)) == (zone == "UTC")
