@@ -50,7 +50,7 @@ const Proof = (() => {
     PARAMETERS: "asset:t topology:32 stepper:t operator:t opens_s:u8 duration:u4 gate_closure_s:u4 billing_delay_s:u4 horizon:u4 imbalance_spread:i8",
     PAYMENT: "customer:t reference:t at:u8 amount:i8 is_instalment:+u1 id:+t target:+t period_s:+u8 returns:+t",
     PERMISSION: "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4",
-    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8 supplier:+t room_micro:+i8",
+    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8 supplier:+t room_micro:+i8 is_forecast:+u1",
     RANGE: "leaves:[y] edges:[y,y]",
     READ: "at:u8 from:u8 until:u8",
     RECEIPT: "chain:32 height:u8 place:u4 transaction:32 code:t events:[t,y]",

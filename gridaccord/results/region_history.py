@@ -177,6 +177,8 @@ class RegionHistory:
     """The intervals with a sealed offer that was never opened."""
     exchanged_micro: dict[Interval, int] = field(default_factory=dict)
     """The amounts that the region has accepted for metered exchange, in intervals without a sheet."""
+    forecasts: dict[Interval, set[str]] = field(default_factory=dict)
+    """The resources whose offers the chain has made."""
     planned_shares: dict[Interval, tuple[PlannedShare, ...]] = field(default_factory=dict)
     stated_losses_w: dict[Interval, dict[str, PowerRange]] = field(default_factory=dict)
     """The losses in the bids of feeders, by resource."""
@@ -466,7 +468,9 @@ class RegionHistory:
             if event.kind == ESCROW_EVENT:
                 self._add_escrow_event(decode_escrow_event(event.payload))
             elif event.kind in (STANDING_EVENT, FITTED_EVENT):
-                self._add_offers(Offers.decode(event.payload))
+                self._add_offers(offers := Offers.decode(event.payload))
+                if event.kind == STANDING_EVENT:
+                    self.forecasts.setdefault(offers.interval, set()).update(name for name, _ in offers.curves)
             elif event.kind == SHARES_EVENT:
                 shares = PlannedShares.decode(event.payload)
                 self.planned_shares[shares.interval] = shares.units

@@ -136,9 +136,10 @@ class Position(Record):
     to `payer` so far, in micro-units. `distrust_per_mille` is the penalty for a low score, that is, for unreliable
     delivery in the past. The penalty applies only if readings are missing (see `substitute_w`). This penalty and
     `imbalance_spread` do not change once the schedule is made. The owner gets `room_micro` with the first bill.
+    The schedule `is_forecast` if the chain has made the offer in place of the owner.
     """
 
-    ADDED: ClassVar[int] = 2
+    ADDED: ClassVar[int] = 3
     power_w: Int64
     price: Int64
     owner: str
@@ -152,6 +153,17 @@ class Position(Record):
     imbalance_spread: Int64 = 0
     supplier: str = ""
     room_micro: Int64 = 0
+    is_forecast: bool = False
+
+    @property
+    def is_promise(self) -> bool:
+        """True if the owner has offered any power."""
+        return bool(self.power_w or self.available_w) and not self.is_forecast
+
+    @property
+    def promised_w(self) -> int:
+        """The scheduled power for which the owner answers. A forecast binds nobody."""
+        return 0 if self.is_forecast else self.power_w
 
     @property
     def payer(self) -> str:
@@ -171,9 +183,11 @@ class Position(Record):
         """Return the total energy, and the part of it that was not delivered as agreed.
 
         The total is max(|scheduled|, |metered|). With 100 Wh scheduled and 80 Wh metered, the result is (100, 20).
-        Energy that was not measured counts as not delivered.
+        Energy that was not measured counts as not delivered, unless it is only the estimate from a forecast.
         """
-        agreed_wh = scheduled_wh(self.power_w, duration_s)
+        if self.is_forecast and self.substituted:
+            return 0, 0
+        agreed_wh = scheduled_wh(self.promised_w, duration_s)
         whole_wh = max(abs(agreed_wh), abs(self.metered_wh))
         missed_wh = max(abs(self.metered_wh - agreed_wh), self.estimated_wh) if self.version else 0
         return whole_wh, min(missed_wh, whole_wh)

@@ -160,7 +160,7 @@ class Validation:
             idle = [one for point in points if all(energy_wh.get(one.device) == 0 for one in point) for one in point]
             if not idle:
                 continue
-            due_wh = scheduled_wh(positions[name].power_w, interval.duration_s, 1, len(points))
+            due_wh = scheduled_wh(positions[name].promised_w, interval.duration_s, 1, len(points))
             shown_wh = sum(point_energies_wh(energy_wh, points, interval))
             for register in idle:
                 # The resource's other points may have taken over.

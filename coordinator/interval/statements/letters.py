@@ -28,7 +28,7 @@ class Basis(IntEnum):
     CURVE = 1
     """The market has cleared the feeder's curve."""
     NO_CURVE = 2
-    """No valid curve came in time. The power is 0, and the metered energy is billed at the price."""
+    """No valid curve came in time. The power is only a forecast, and the metered energy is billed at the price."""
     SUSPENSION = 3
     """The power is within the curve, but the price is that of a suspended market."""
 

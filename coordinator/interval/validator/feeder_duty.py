@@ -190,7 +190,7 @@ class FeederDuty:
         if here.limit_rules is None:
             return message
         party = RegionParty(self._known_at_gate(here, gate))
-        return party.with_limits(message, here.limit_rules, here.offers(gate), resources, ())
+        return party.with_limits(message, here.limit_rules, here.own_offers(gate), resources, ())
 
     def _has_waited(self, here: RegionIntervals, gate: Interval, now_s: int) -> bool:
         """Return whether the feeder must go on without an instruction.

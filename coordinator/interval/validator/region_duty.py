@@ -433,7 +433,8 @@ class RegionDuty:
         ties_out, resources = on_hub.ties_out(interval), here.resources()
         key = interval, message, rules, ties_out, resources
         if self._limited is None or self._limited[0] != key:
-            self._limited = key, self._party.with_limits(message, rules, here.offers(interval), resources, ties_out)
+            offers = here.own_offers(interval)
+            self._limited = key, self._party.with_limits(message, rules, offers, resources, ties_out)
         return self._limited[1]
 
     def _schedule_alone(self, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes | None:

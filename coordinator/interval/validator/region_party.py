@@ -344,11 +344,16 @@ class RegionParty:
         resources: Mapping[str, Resource],
         ties_out: tuple[str, ...],
     ) -> bytes:
-        """Return a schedule together with the export and import limits of the connections in the region's feeders."""
+        """Return a schedule together with the export and import limits of the connections in the region's feeders.
+
+        A resource that `offers` lacks follows no schedule, so its connection must be safe at any power.
+        """
         schedule, grid = Schedule.decode(message), self._known.grid
         network = with_ties(grid, self._known.public.interconnection.without_ties(ties_out))
         awards = {
-            row.resource: Award(row.power_w, offers[row.resource].highest_w, row.reactive_var) for row in schedule.rows
+            row.resource: Award(row.power_w, offers[row.resource].highest_w, row.reactive_var)
+            for row in schedule.rows
+            if row.resource in offers
         }
         linked = {network.bus_ids[bus] for bus in (*(end.bus for end in grid.link_ends), *grid.network.conversions.bus)}
         feeders = [one for one in network.feeders if linked.isdisjoint(one.bus_ids[1:])]

@@ -153,7 +153,7 @@ class Causes:
         is_uncoupled = last.attempt == ALONE and parent_of(region) is None
         is_cause = is_uncoupled and (
             chain in suspended.lacking_offers
-            or not any(row.available_w or row.power_w for row in region.positions(last.interval).values())
+            or not any(row.is_promise for row in region.positions(last.interval).values())
         )
         if is_cause:
             consequences |= {Kind.EXCLUDED, Kind.OFFERS}

@@ -13,9 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.schedules import Schedule
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
 from coordinator.node.network.node_calls import NodeCalls
@@ -284,12 +285,19 @@ class Gateway:
                 await self._offering.open(statement.topic.interval, log)
             else:
                 self._bidding.note_schedule(statement.topic.interval, Schedule.decode(statement.message))
-                schedule = statement, proof, self._dispatching.resources, self._calls.genesis.secret
-                if limits := limits_of(*schedule):
+                secret = self._calls.genesis.secret
+                if limits := limits_of(statement, proof, self._dispatching.resources, secret):
                     self._dispatching.accept_limits(limits, log)
-                if order := order_of(*schedule):
+                if order := order_of(statement, proof, self._instructed(statement.topic.interval), secret):
                     self._dispatching.accept(order, log)
             self._store.set_height(found_at)
+
+    def _instructed(self, interval: Interval) -> set[str]:
+        """Return the resources that follow their schedule. A device that obeyed its own forecast could never change."""
+        with self._ledger.view() as view:
+            region = RegionIntervals.of(view)
+            positions = {name: region.position(interval, name) for name in self._dispatching.resources}
+        return {name for name, position in positions.items() if not (position and position.is_forecast)}
 
     async def _deliver(self, log: Log) -> None:
         """Register new meters, then deliver readings."""

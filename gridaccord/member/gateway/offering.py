@@ -177,7 +177,7 @@ class Offering:
             if self._calls.organization in charges(region, Reason.UNOPENED_OFFER, offers.interval):
                 return False
             rows = (region.position(offers.interval, name) for name, _ in offers.curves)
-            is_scheduled = any(row and (row.power_w or row.available_w) for row in rows)
+            is_scheduled = any(row and row.is_promise for row in rows)
             return is_scheduled or dict(offers.curves).items() <= region.offers(offers.interval).items()
 
     async def stop(self, log: Log) -> None:

@@ -18,7 +18,8 @@ sheet_books  the region's own line on each of the hub's sheets
 strays       books lost and unclaimed payments in the suspense account
 pools        ships the sums of shared charges, and books the hub's transfers
 loss_surplus  returns the surplus of marginal loss prices to consumers
-silence      the resources that have stopped making offers, and the standing offers of such loads
+forecasts    the power that the meter of a resource without an offer lets the market expect
+silence      the resources that have stopped making offers, and the standing offers
 stuck        the registers that bills have found stuck
 suspension   the terms of suspensions, and the sum that other regions still owe
 billed_energy  adds up the bills by carrier

@@ -26,8 +26,8 @@ loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes);
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
-`charges`, `silence`, `suspension`, `feeder_books`, `region_ties`, `region_outages`, `region_grids` and `conduct/` list
-more entries.
+`charges`, `forecasts`, `silence`, `suspension`, `feeder_books`, `region_ties`, `region_outages`, `region_grids` and
+`conduct/` list more entries.
 """
 
 from __future__ import annotations
@@ -144,11 +144,13 @@ class Paid(Record):
 class OwnOffer(Record):
     """An offer and its owner. This owner is billed even if the resource is sold before the interval."""
 
-    ADDED = 1
+    ADDED = 2
     owner: str
     curve: Curve
     lost_w: tuple[Int64, Int64] | None = None
     """As in the `Bid` of a feeder."""
+    is_forecast: bool = False
+    """True for a standing offer, which the chain makes for a resource without one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,6 +236,12 @@ class RegionIntervals:
         """Return the offers for an interval, by resource."""
         prefix = OFFER_KEY + interval.encode()
         return {key[len(prefix) :].decode(): OwnOffer.decode(value).curve for key, value in self.records.items(prefix)}
+
+    def own_offers(self, interval: Interval) -> dict[str, Curve]:
+        """Return the offers without those that are only forecasts."""
+        prefix = OFFER_KEY + interval.encode()
+        offers = ((key, OwnOffer.decode(value)) for key, value in self.records.items(prefix))
+        return {key[len(prefix) :].decode(): offer.curve for key, offer in offers if not offer.is_forecast}
 
     def stated_losses_w(self, interval: Interval) -> dict[str, PowerRange]:
         """Return the losses that feeders have stated with their offers for an interval, by resource."""

@@ -180,7 +180,7 @@ def instruct_feeders(books: RegionIntervals, interval: Interval, schedule: Sched
     cleared = Basis.SUSPENSION if books.is_suspended(interval) else Basis.CURVE
     for feeder in feeders_in(books):
         if position := books.position(interval, feeder.resource):
-            basis = cleared if feeder.resource in offered else Basis.NO_CURVE
+            basis = cleared if feeder.resource in offered and not position.is_forecast else Basis.NO_CURVE
             instruction = Instruction(interval, position.power_w, position.price, basis, gap_micro_per_h)
             feeder_mail(books, feeder.terms.name).send(instruction=instruction)
         return_unconfirmed(feeder_mail(books, feeder.terms.name))

@@ -113,7 +113,13 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         assert offer is not None, "the schedule has the resources with offers"
         distrust = scores.distrust_per_mille(offer.owner, row.resource)
         agreed = (row.power_w, row.price, offer.owner, offer.curve.highest_w)
-        position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread, room_micro=row.room_micro)
+        position = Position(
+            *agreed,
+            distrust_per_mille=distrust,
+            imbalance_spread=spread,
+            room_micro=row.room_micro,
+            is_forecast=offer.is_forecast,
+        )
         books.records.put(SCHEDULE_KEY + prefix + row.resource.encode(), position.encode())
         books.records.delete(OFFER_KEY + prefix + row.resource.encode())
     assign_suppliers(books, interval)

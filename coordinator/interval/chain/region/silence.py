@@ -3,8 +3,9 @@
 A unit that has really failed offers 0 W. With a stepper, an operator decides that the offers are complete, so nobody
 counts as silent. Nor does a feeder that has left.
 
-A silent load gets a **standing offer** for its last scheduled withdrawal, as an operator would forecast it. A silent
-plant gets none, because it goes to its safe state, and the market must not count on it.
+A resource without an offer gets a **standing offer** for the forecast from its meter. Until it has a fitting reading,
+a silent load or feeder counts with its last scheduled withdrawal. The market counts on no injection of a silent
+plant or store, because these go to their safe state.
 
 Key             entry
 silent/<name>   LastOffer; kept until the resource offers again, at most as long as the schedule of that offer
@@ -17,7 +18,8 @@ from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.region.books import OFFER_KEY, STANDING_EVENT, OwnOffer, RegionIntervals
 from coordinator.interval.chain.region.demand import is_demand
-from coordinator.interval.chain.region.feeder_books import FEEDER_KIND, has_left
+from coordinator.interval.chain.region.feeder_books import FEEDER_KIND, has_left, parent_of
+from coordinator.interval.chain.region.forecasts import forecast_w
 from coordinator.interval.chain.region.gates import are_offers_final
 from coordinator.interval.chain.region.offers import put_in_place
 from coordinator.interval.statements.schedules import Curve
@@ -44,8 +46,9 @@ class LastOffer(Record):
 
 
 def make_standing_offers(context: Context) -> None:
-    """Offer for the silent loads, once the offers of a gate are final. A region without any offer is not coupled.
+    """Offer for the resources without an offer, once the offers of a gate are final.
 
+    A hub's region without any offer is not coupled, because nothing there could answer a price. A feeder always bids.
     Each module that can complete the offers at the end of a block calls this, because validators then begin to clear.
     """
     books = RegionIntervals(context)
@@ -55,25 +58,33 @@ def make_standing_offers(context: Context) -> None:
     if books.records.find(_STANDING, Interval) == gate or not are_offers_final(context.view, gate):
         return
     free_events = EVENTS_MAX - len(context.events)
-    if not (free_events and any(books.records.items(OFFER_KEY + gate.encode()))):
+    if not (free_events and (parent_of(books) or any(books.records.items(OFFER_KEY + gate.encode())))):
         return
     books.records.put(_STANDING, gate.encode())
+    silent = _last_offers(books, gate)
     offers = []
-    for name, last in _last_offers(books, gate).items():
+    for name in books.unoffered(gate):
         resource = books.resource(name)
-        # A feeder clears its own market, which no offer of its parent could bind.
-        if resource is None or resource.kind == FEEDER_KIND or not is_demand(books, name):
+        assert resource is not None, "only registered resources lack an offer"
+        last = silent.get(name)
+        if last is not None and not is_demand(books, name):
             continue
-        if (demand_w := min(last.power.demand_w, -resource.lowest_w)) > 0:
-            offers.append((name, OwnOffer(resource.owner, Curve(-demand_w, ()))))
-            books.records.put(_SILENT + name.encode(), replace(last, stands_in=gate).encode())
+        power_w = forecast_w(books, gate, name)
+        if power_w is None:
+            power_w = -last.power.demand_w if last else 0
+        highest_w = resource.highest_w if last is None or resource.kind == FEEDER_KIND else 0
+        if power_w := min(max(power_w, resource.lowest_w), highest_w):
+            offers.append((name, OwnOffer(resource.owner, Curve(power_w, ()), is_forecast=True)))
+            if last is not None:
+                books.records.put(_SILENT + name.encode(), replace(last, stands_in=gate).encode())
     put_in_place(books, gate, offers, STANDING_EVENT, free_events)
 
 
 def silent_power(books: RegionIntervals, gate: Interval) -> SilentPower:
     """Return the power that the market lacks because resources are silent, at a gate that has no schedule yet."""
-    powers = [offer.power for offer in _last_offers(books, gate).values() if offer.stands_in != gate]
-    return SilentPower(sum(power.supply_w for power in powers), sum(power.demand_w for power in powers))
+    offers = _last_offers(books, gate).values()
+    demand_w = sum(offer.power.demand_w for offer in offers if offer.stands_in != gate)
+    return SilentPower(sum(offer.power.supply_w for offer in offers), demand_w)
 
 
 def silent_resources(books: RegionIntervals) -> dict[str, SilentPower]:
@@ -108,8 +119,7 @@ def _last_offers(books: RegionIntervals, gate: Interval) -> dict[str, LastOffer]
     for name in books.unoffered(gate):
         offer = books.records.find(_SILENT + name.encode(), LastOffer)
         position = books.position(last.interval, name)
-        is_own = offer is None or offer.stands_in is None
-        if is_own and position is not None and (position.available_w or position.power_w):
+        if position is not None and position.is_promise:
             offer = LastOffer(last.interval, SilentPower(position.available_w, max(0, -position.power_w)))
         if offer is not None and not books.is_settled(offer.interval) and not has_left(books, name):
             offers[name] = offer

@@ -43,7 +43,8 @@ OWNERS = {"unit": "alice", "bob": "bob", "carol": "carol"}
 
 
 class Chains(Net):
-    def __init__(self, contracts: Mapping[str, Sequence[Terms]] | None = None, versions=None) -> None:
+    def __init__(self, contracts: Mapping[str, Sequence[Terms]] | None = None, versions=None, stepper="carol") -> None:
+        self.stepper = stepper
         self.contracts = contracts or {}
         self.versions = versions or {}
         super().__init__(hub_version=self.versions.get("hub", NEWEST_VERSION))
@@ -66,7 +67,7 @@ class Chains(Net):
             "topology": "00" * 32,
             "opens_s": 3600,
             "duration_s": 3600,
-            "stepper": "carol",
+            "stepper": self.stepper,
             "gate_closure_s": 0,
             "billing_delay_s": 1800,
             "horizon": 100,

@@ -1,4 +1,4 @@
-"""A load that stops making offers stays in the market with its last scheduled withdrawal."""
+"""A resource without an offer stays in the market with a forecast of its power."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.interval.chain.region.forecasts import forecast_w
 from coordinator.interval.chain.region.silence import silent_loads_w
-from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, sells, takes
+from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 
 pytestmark = pytest.mark.slow
 
@@ -34,3 +35,41 @@ def test_a_standing_offer_ends_with_the_time_for_late_readings(tmp_path: Path) -
     valley.trade(*range(1, 6), square=None)
     assert [valley.schedule(number, "square")[0] for number in (3, 4, 5)] == [-400, 0, 0]
     assert silent_loads_w(valley.books("town")) == {}
+
+
+def test_a_load_that_never_offers_counts_with_its_last_reading_and_keeps_its_score(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.offers = {"hydro": sells(3000, 50), "engine": sells(900, 90)}
+    valley.trade(0)
+    assert valley.schedule(0, "square") == (0, 50)
+    valley.bill(0, square=-LINE_KW - 100)
+    valley.trade(1)
+    schedules = [valley.schedule(1, name) for name in ("square", "engine", "hydro")]
+    assert schedules == [(-LINE_KW - 100, 90), (100, 90), (LINE_KW, 50)]
+    assert silent_loads_w(valley.books("town")) == {}, "it has not stopped, so no alert asks for its gateway"
+    assert valley.books("town").position(hour(1), "square").energy_wh(3600) == (0, 0)
+    assert valley.failures() == []
+
+
+def test_old_readings_count_at_the_same_time_of_day_and_an_injection_only_for_two_days(tmp_path: Path) -> None:
+    """Here the meter of a street with solar roofs reports two hours, and then nothing."""
+    valley = Valley(tmp_path)
+    valley.offers = {"hydro": sells(3000, 50), "mill": takes(1000), "engine": sells(900, 90)}
+    valley.trade(0, 1)
+    valley.bill(0, square=300)
+    valley.bill(1, square=-500)
+    valley.trade(4, 5, 24, 25)
+    assert [valley.schedule(number, "square")[0] for number in (4, 5, 24, 25)] == [-500, 0, 300, -500]
+    books = valley.books("town")
+    assert [forecast_w(books, hour(number), "square") for number in (48, 72, 73)] == [300_000, None, -500_000]
+
+
+def test_a_silent_load_follows_its_meter_but_a_silent_plant_is_not_counted_on(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.offers |= {"engine": sells(900, 90), "mill": sells(100, 10)}
+    valley.trade(0)
+    valley.trade(1, square=None, mill=None)
+    valley.bill(1, square=-700, mill=100)
+    valley.trade(2, square=None, mill=None)
+    assert [valley.schedule(2, name)[0] for name in ("square", "mill", "hydro")] == [-700, 0, 700]
+    assert valley.failures() == []
