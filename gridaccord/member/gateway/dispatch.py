@@ -20,15 +20,17 @@ from actors.fleet.orders import (
     verified_setpoint,
 )
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.interval.chain.region import DISPATCH_EVENT
+from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.chain.region.books import LIMITS_EVENT
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitOrder
 from coordinator.interval.statements.schedules import Schedule, Setpoint
 from coordinator.interval.statements.signed import Statement
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.view import View
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.services.alerts import Kind
 from coordinator.node.setup.log import Log
@@ -47,6 +49,13 @@ _STOP_PAUSES_S = (0, 1, 2)
 _UNREACHED_S = 60
 """Writes to a device may fail for this long without an alert, as while it restarts."""
 _UNREACHED = "set points"
+
+
+def instructed(view: View, interval: Interval, resources: Collection[str]) -> set[str]:
+    """Return the resources that are to follow their schedule. A device that obeyed its forecast could never change."""
+    region = RegionIntervals.of(view)
+    positions = {name: region.position(interval, name) for name in resources}
+    return {name for name, position in positions.items() if not (position and position.is_forecast)}
 
 
 def order_of(

@@ -13,10 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.schedules import Schedule
-from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
 from coordinator.node.network.node_calls import NodeCalls
@@ -34,7 +33,7 @@ from gridaccord.member.gateway.clock_watch import ClockWatch
 from gridaccord.member.gateway.contact import Contact
 from gridaccord.member.gateway.controlled import REACTIVE, Controlled
 from gridaccord.member.gateway.day_planning import DayPlanning
-from gridaccord.member.gateway.dispatch import Dispatching, limits_of, order_of
+from gridaccord.member.gateway.dispatch import Dispatching, instructed, limits_of, order_of
 from gridaccord.member.gateway.limiting import Site
 from gridaccord.member.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.member.gateway.offering import Offering
@@ -288,16 +287,11 @@ class Gateway:
                 secret = self._calls.genesis.secret
                 if limits := limits_of(statement, proof, self._dispatching.resources, secret):
                     self._dispatching.accept_limits(limits, log)
-                if order := order_of(statement, proof, self._instructed(statement.topic.interval), secret):
+                with self._ledger.view() as view:
+                    resources = instructed(view, statement.topic.interval, self._dispatching.resources)
+                if order := order_of(statement, proof, resources, secret):
                     self._dispatching.accept(order, log)
             self._store.set_height(found_at)
-
-    def _instructed(self, interval: Interval) -> set[str]:
-        """Return the resources that follow their schedule. A device that obeyed its own forecast could never change."""
-        with self._ledger.view() as view:
-            region = RegionIntervals.of(view)
-            positions = {name: region.position(interval, name) for name in self._dispatching.resources}
-        return {name for name, position in positions.items() if not (position and position.is_forecast)}
 
     async def _deliver(self, log: Log) -> None:
         """Register new meters, then deliver readings."""

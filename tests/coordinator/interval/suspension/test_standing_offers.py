@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from coordinator.interval.chain.region.forecasts import forecast_w
 from coordinator.interval.chain.region.silence import silent_loads_w
+from coordinator.interval.chain.region_records import Position
+from gridaccord.member.gateway.dispatch import instructed
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 
 pytestmark = pytest.mark.slow
@@ -37,7 +40,7 @@ def test_a_standing_offer_ends_with_the_time_for_late_readings(tmp_path: Path) -
     assert silent_loads_w(valley.books("town")) == {}
 
 
-def test_a_load_that_never_offers_counts_with_its_last_reading_and_keeps_its_score(tmp_path: Path) -> None:
+def test_a_load_that_never_offers_counts_with_its_last_reading_but_gets_no_instruction(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.offers = {"hydro": sells(3000, 50), "engine": sells(900, 90)}
     valley.trade(0)
@@ -47,7 +50,7 @@ def test_a_load_that_never_offers_counts_with_its_last_reading_and_keeps_its_sco
     schedules = [valley.schedule(1, name) for name in ("square", "engine", "hydro")]
     assert schedules == [(-LINE_KW - 100, 90), (100, 90), (LINE_KW, 50)]
     assert silent_loads_w(valley.books("town")) == {}, "it has not stopped, so no alert asks for its gateway"
-    assert valley.books("town").position(hour(1), "square").energy_wh(3600) == (0, 0)
+    assert instructed(valley.chain("town").state.view, hour(1), ["square", "engine"]) == {"engine"}
     assert valley.failures() == []
 
 
@@ -73,3 +76,9 @@ def test_a_silent_load_follows_its_meter_but_a_silent_plant_is_not_counted_on(tm
     valley.trade(2, square=None, mill=None)
     assert [valley.schedule(2, name)[0] for name in ("square", "mill", "hydro")] == [-700, 0, 700]
     assert valley.failures() == []
+
+
+def test_a_forecast_neither_saves_the_score_of_a_large_plant_nor_lets_late_readings_lower_it() -> None:
+    forecast = Position(100_000, 0, "alice", 100_000, version=1, metered_wh=100_000, is_forecast=True)
+    assert forecast.energy_wh(3600) == (100_000, 100_000)
+    assert replace(forecast, substituted=True, estimated_wh=100_000).energy_wh(3600) == (0, 0)
