@@ -155,8 +155,10 @@ class SuspensionPrices:
             return
         supply_w = 0
         demand_w = 0
+        forecasts = region.forecasts.get(interval, set()) & region.offers[interval].keys()
+        supply_w -= sum(region.offers[interval][name].lowest_w for name in forecasts)
         unoffered = {name for name, curve in region.offers[interval].items() if curve == Curve(0, ())}
-        for name in unoffered | region.forecasts.get(interval, set()):
+        for name in unoffered | forecasts:
             earlier = [offers[name] for at, offers in region.offers.items() if at <= interval and name in offers]
             supply_w += max(curve.highest_w for curve in earlier)
             demand_w -= min(curve.lowest_w for curve in earlier)

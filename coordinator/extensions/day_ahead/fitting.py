@@ -24,7 +24,7 @@ from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_off
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.connections import resource_at_gate
 from coordinator.interval.chain.region.offers import put_in_place
-from coordinator.interval.chain.region.silence import make_standing_offers
+from coordinator.interval.chain.region.silence import make_standing_offers, withdraw_standing_offers
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.signed import read_statement
 from coordinator.interval.statements.topics import Interval, Step
@@ -51,7 +51,7 @@ def fit_offers(context: Context) -> None:
     if planned is None or gate is None or not are_offers_final(context.view, gate):
         return
     context.records.put(FITTED_KEY, gate.encode())
-    given = region.offers(gate)
+    given = region.own_offers(gate)
     held = hold_reserve(DayAhead(context.records), planned, gate, given)
     note_standby(DayAhead(context.records), planned, gate, given if region.is_suspended(gate) else {**given, **held})
     report_failures(context, planned, gate, given)
@@ -67,6 +67,7 @@ def fit_offers(context: Context) -> None:
         region, gate, [(name, offer) for name, offer in offers if offer.curve != given.get(name)], FITTED_EVENT
     )
     make_standing_offers(context)
+    withdraw_standing_offers(region, gate, planned.names)
 
 
 def _with_owners(

@@ -93,7 +93,8 @@ def note_refunds(region: RegionIntervals, planned: DayPlan, gate: Interval) -> N
     """Store the refunds that follow from the final offers, so that the region states them in the coupling."""
     if planned.priced is None or not planned.priced.terms.borders:
         return
-    missing_w = _missing_w(region, planned, gate, {name: one.highest_w for name, one in region.offers(gate).items()})
+    highest_w = {name: offer.highest_w for name, offer in region.own_offers(gate).items()}
+    missing_w = _missing_w(region, planned, gate, highest_w)
     if amounts := reserve_refunds_micro(planned.priced, gate.start_s - planned.day.start_s, gate.duration_s, missing_w):
         possible = tuple(max(0, min(amount, REFUND_MAX_MICRO)) for amount in amounts)
         region.records.put(REFUNDS_KEY, Refunds(gate, possible).encode())
@@ -112,7 +113,7 @@ def state_reserve(region: RegionIntervals, planned: DayPlan, interval: Interval)
     # At its first gate, a feeder has had no letter that could tell the version of its parent.
     if mail.read.number and not mail.reads_demand:
         return
-    highest_w = {name: offer.highest_w for name, offer in region.offers(interval).items()}
+    highest_w = {name: offer.highest_w for name, offer in region.own_offers(interval).items()}
     payers = reserve_charges(region, planned, interval, scheduled_in_feeders_wh(region, interval))
     if parts := payers.parts_of_feeder(_missing_w(region, planned, interval, highest_w)):
         sums = Contribution(Pool.RESERVE, (), parts)

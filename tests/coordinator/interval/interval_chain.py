@@ -8,9 +8,11 @@ from dataclasses import dataclass, replace
 from coordinator.extensions.treasury.module import TREASURY
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
+from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.proofs.proofs import EventProof
 from coordinator.ledger.storage.store import Finalized
+from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.escrow.test_escrow_ledger import EscrowChain
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
 
@@ -70,3 +72,10 @@ def event_proof(chain: IntervalChain, kind: str) -> bytes:
                         finalized.certificate, header, (), header, leaves[place], path, len(leaves), number
                     ).encode()
     raise AssertionError("no such event")
+
+
+def register_meter(chain: IntervalChain, device: str, owner: str) -> None:
+    """Register a meter with a key of its own."""
+    possession = prove_possession(chain.signer(device), chain.chain_id, KeyClaim(Holder.DEVICE, device, owner, owner))
+    content = NewDevice(device=device, public_key=chain.key(device), possession=possession).SerializeToString()
+    assert chain.block(("register_device", content), signer=owner) == [""]

@@ -239,9 +239,16 @@ class RegionIntervals:
 
     def own_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers without those that are only forecasts."""
+        return self._offers(interval, is_forecast=False)
+
+    def standing_offers(self, interval: Interval) -> dict[str, Curve]:
+        """Return the offers that the chain has made from forecasts."""
+        return self._offers(interval, is_forecast=True)
+
+    def _offers(self, interval: Interval, *, is_forecast: bool) -> dict[str, Curve]:
         prefix = OFFER_KEY + interval.encode()
         offers = ((key, OwnOffer.decode(value)) for key, value in self.records.items(prefix))
-        return {key[len(prefix) :].decode(): offer.curve for key, offer in offers if not offer.is_forecast}
+        return {key[len(prefix) :].decode(): offer.curve for key, offer in offers if offer.is_forecast == is_forecast}
 
     def stated_losses_w(self, interval: Interval) -> dict[str, PowerRange]:
         """Return the losses that feeders have stated with their offers for an interval, by resource."""

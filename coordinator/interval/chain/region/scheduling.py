@@ -29,6 +29,7 @@ from coordinator.interval.chain.region.changeover import move_to_sheets
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.demand import FEEDER_DEMAND_KEY, STATED_DEMAND_KEY
 from coordinator.interval.chain.region.feeder_uplift import CLAIM_KEY, STATED_UPLIFT_KEY
+from coordinator.interval.chain.region.forecasts import note_unoffered
 from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.gross_demand import state_demand
 from coordinator.interval.chain.region.letters import instruct_feeders, state_gap
@@ -86,6 +87,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         raise DecodeError("this protocol version pays for no room")
     state_gap(books, topic, schedule)
     note_silent(books, interval)
+    note_unoffered(books, interval)
     note_suspension(books, topic, schedule)
     if schedule.borders is None:
         open_sum(books, topic, schedule)

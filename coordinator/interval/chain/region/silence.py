@@ -14,14 +14,16 @@ standing        the last gate whose standing offers are made
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.region.books import OFFER_KEY, STANDING_EVENT, OwnOffer, RegionIntervals
 from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND, has_left, parent_of
-from coordinator.interval.chain.region.forecasts import forecast_w
+from coordinator.interval.chain.region.forecasts import forecast_w, has_lost_meters, makes_forecasts
 from coordinator.interval.chain.region.gates import are_offers_final
 from coordinator.interval.chain.region.offers import put_in_place
+from coordinator.interval.chain.region.sheet_books import last_borders
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.suspension import SilentPower
 from coordinator.interval.statements.topics import Interval
@@ -29,9 +31,11 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
+from coordinator.market.offers import MICRO, MarketRules, Step
 
 _SILENT = b"silent/"
 _STANDING = b"standing"
+_CENT_MICRO = MICRO // 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,20 +52,24 @@ class LastOffer(Record):
 def make_standing_offers(context: Context) -> None:
     """Offer for the resources without an offer, once the offers of a gate are final.
 
-    A hub's region without any offer is not coupled, because nothing there could answer a price. A feeder always bids.
     Each module that can complete the offers at the end of a block calls this, because validators then begin to clear.
     """
     books = RegionIntervals(context)
     gate = books.gate
-    if gate is None or books.parameters.stepper or not books.applies(Rule.STANDING_OFFERS, gate):
+    if gate is None or not makes_forecasts(books, gate) or books.has_schedule(gate):
         return
     if books.records.find(_STANDING, Interval) == gate or not are_offers_final(context.view, gate):
         return
     free_events = EVENTS_MAX - len(context.events)
-    if not (free_events and (parent_of(books) or any(books.records.items(OFFER_KEY + gate.encode())))):
+    silent = _last_offers(books, gate)
+    borders = last_borders(books)
+    is_alone = borders is not None and not borders.carriers
+    # A hub's region without any offer stays uncoupled if its gateways are off, or if nobody could supply it.
+    has_offers = any(books.records.items(OFFER_KEY + gate.encode()))
+    if not (free_events and (has_offers or parent_of(books) or not (silent or is_alone))):
         return
     books.records.put(_STANDING, gate.encode())
-    silent = _last_offers(books, gate)
+    bid_micro_per_mwh = _above_all_supply(books, gate) if is_alone else None
     offers = []
     for name in books.unoffered(gate):
         resource = books.resource(name)
@@ -73,18 +81,48 @@ def make_standing_offers(context: Context) -> None:
         if power_w is None:
             power_w = -last.power.demand_w if last else 0
         highest_w = resource.highest_w if last is None or resource.kind == FEEDER_KIND else 0
-        if power_w := min(max(power_w, resource.lowest_w), highest_w):
-            offers.append((name, OwnOffer(resource.owner, Curve(power_w, ()), is_forecast=True)))
+        power_w = min(max(power_w, resource.lowest_w), highest_w)
+        if power_w and not has_lost_meters(books, gate, name):
+            offers.append((name, OwnOffer(resource.owner, _curve(power_w, bid_micro_per_mwh), is_forecast=True)))
             if last is not None:
                 books.records.put(_SILENT + name.encode(), replace(last, stands_in=gate).encode())
     put_in_place(books, gate, offers, STANDING_EVENT, free_events)
 
 
+def _curve(power_w: int, bid_micro_per_mwh: int | None) -> Curve:
+    """Return the offer for a forecast. A forecast can be wrong, so it alone must not drive a price to the cap or floor.
+
+    An injection goes just before the plants that cost nothing, because only those can be curtailed. A withdrawal is
+    firm, and a hub suspends the market if it could explain a shortage. A region without neighbours is never suspended,
+    so there it gives way after the dearest plant.
+    """
+    if power_w > 0:
+        return Curve(0, (Step(power_w, -_CENT_MICRO),))
+    return Curve(power_w, () if bid_micro_per_mwh is None else (Step(-power_w, bid_micro_per_mwh),))
+
+
+def _above_all_supply(books: RegionIntervals, gate: Interval) -> int:
+    """Return the price per MWh, in micro-units, at which a bid can use all offered supply."""
+    selling = (curve for curve in books.offers(gate).values() if curve.highest_w)
+    dearest = max([0, *(step.price_micro_per_mwh for curve in selling for step in curve.steps)])
+    return min(dearest + _CENT_MICRO, MarketRules().price_cap_micro_per_mwh)
+
+
+def withdraw_standing_offers(books: RegionIntervals, gate: Interval, names: Iterable[str]) -> None:
+    """Delete the standing offers of these resources, because they follow a plan instead of their past."""
+    for name in sorted(books.standing_offers(gate).keys() & names):
+        books.records.delete(OFFER_KEY + gate.encode() + name.encode())
+
+
 def silent_power(books: RegionIntervals, gate: Interval) -> SilentPower:
-    """Return the power that the market lacks because resources are silent, at a gate that has no schedule yet."""
+    """Return the power that the market may lack because offers are missing, at a gate that has no schedule yet.
+
+    Demand that is only a forecast may not come, which relieves a shortage as supply would.
+    """
     offers = _last_offers(books, gate).values()
-    demand_w = sum(offer.power.demand_w for offer in offers if offer.stands_in != gate)
-    return SilentPower(sum(offer.power.supply_w for offer in offers), demand_w)
+    standing = books.standing_offers(gate).values() if makes_forecasts(books, gate) else ()
+    supply_w = sum(offer.power.supply_w for offer in offers) - sum(curve.lowest_w for curve in standing)
+    return SilentPower(supply_w, sum(offer.power.demand_w for offer in offers if offer.stands_in != gate))
 
 
 def silent_resources(books: RegionIntervals) -> dict[str, SilentPower]:

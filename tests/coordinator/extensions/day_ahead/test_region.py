@@ -63,12 +63,14 @@ ASSETS = Assets(2, 3600, (STEAM,))
 RUNNING = UnitPlan((True, True), (6 * M, 8 * M), (0, 0))
 
 
-def planning_region(version: int = NEWEST_VERSION, carrier: str = "electricity", **keys: Any) -> IntervalChain:
+def planning_region(
+    version: int = NEWEST_VERSION, carrier: str = "electricity", stepper: str = "carol", **keys: Any
+) -> IntervalChain:
     """Return a region with Alice's unit and battery, and a load each of Alice and Bob. Carol is its operator."""
     owners = {"battery": "alice", "load": "bob", "mill": "alice", "unit": "alice"}
     resources = [{"name": name, "bus": "1", "owner": owner, "kind": name} for name, owner in owners.items()]
     resources[-1] |= {"injects_w": 10 * M}  # type: ignore[dict-item]
-    sections = region(operator="carol", resources=resources).sections
+    sections = region(operator="carol", stepper=stepper, resources=resources).sections
     sections = {**sections, "sealing": {"opening_s": 30, "penalty": 0}, "day_ahead": {}}
     modules = (CORE, ESCROW_REGION, INTERVAL_REGION, SEALING, DAY_AHEAD)
     if carrier != "electricity":
