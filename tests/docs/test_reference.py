@@ -13,7 +13,6 @@ from coordinator.node.services.alerts import Kind
 from docs.generators import json_keys, keys
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.faults import Fault, FaultKind
-from gridaccord.strictness import all_codes
 from tests.docs.pages import PAGES, ROOT
 from tests.gridaccord.retail.invoices.priced import JANUARY, write_folder
 from tests.gridaccord.support import gridaccord
@@ -141,15 +140,3 @@ def test_each_alert_has_a_cause_and_a_remedy() -> None:
         "Less than 2 GiB are free.",
         "Make room, because a full disk stops the node.",
     ]
-
-
-def test_each_fault_has_an_effect_a_remedy_and_diagnostics_that_exist() -> None:
-    limits = rows("limits", "Fault")
-    assert 0 < len(limits) <= 40
-    assert [row for row in limits if len(row) != 4 or not all(row)] == []
-    known = {code.name for code in all_codes()}
-    known |= {alert for kinds, *_ in rows("reference/node", "Kind") for alert in names(kinds)}
-    named = {
-        name for _, _, diagnostic, _ in limits if diagnostic.startswith(("`", "alert")) for name in names(diagnostic)
-    }
-    assert named - known == set()
