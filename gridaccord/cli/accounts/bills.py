@@ -79,6 +79,8 @@ class Row:
     """The cause of an adjustment or of a shared deficit."""
     versions: tuple[Version, ...] = ()
     """The versions of a bill, whose `paid` add up to the row's. Without their blocks, the first has earlier ones."""
+    forecast: bool | None = False
+    """True if the schedule is the chain's forecast, because no offer was made. It is None after `late_limit_s`."""
 
 
 def bills(
@@ -155,7 +157,7 @@ def _settled_rows(connection: Connection, view: View, region: str, owner: str, l
         return []
     settled = settled_bills(connection, books, owner, first, count)
     if settled.positions:
-        lacking = "shared charges, contracts and marks of suspects"
+        lacking = "shared charges, contracts, and marks of suspects and forecasts"
         if settled.sold:
             lacking += f", and the bills of {some_of(sorted(settled.sold))} before a sale"
         problem = f"before {utc_text(first.start_s)}, the rows of {region} lack {lacking}"
@@ -166,10 +168,11 @@ def _settled_rows(connection: Connection, view: View, region: str, owner: str, l
         show_diagnostics([codes.BILLS_ERASED(problem, [region])])
     own = {(at, name): one for at, positions in reversed(settled.positions.items()) for name, one in positions.items()}
     earlier = earlier_versions(connection, own)
-    return [
+    rows = (
         _energy_row(region, at, name, [*earlier.get((at, name), ()), one], None, is_suspended=at in settled.suspended)
         for (at, name), one in own.items()
-    ]
+    )
+    return [replace(row, forecast=None) for row in rows]
 
 
 def _before(interval: Interval) -> Interval:
@@ -251,6 +254,7 @@ def _energy_row(
         suspended=is_suspended,
         supplier=position.supplier,
         versions=versions_of(versions) if is_billed else (),
+        forecast=position.is_forecast,
     )
 
 
@@ -287,7 +291,8 @@ def _show(rows: list[Row], *, is_small: bool) -> None:
         owed = [f"{row.owed:,.{places}f}"] if row.owed else [""] * (len(money) - 1)
         market = ["suspended"] if row.suspended else []
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
-        energy = f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered
+        scheduled = f"{row.scheduled_mw * factor:,.3f}{' forecast' if row.forecast else ''}"
+        energy = scheduled, f"{row.price_per_mwh:,.2f}", metered
         table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid, *owed, *market)
         for one in row.versions if row.versions and row.versions[-1].version > 1 else ():
             energy = "", "", f"{one.metered_mwh * factor:,.3f}"
@@ -297,6 +302,8 @@ def _show(rows: list[Row], *, is_small: bool) -> None:
         echo("version: each pays only the difference from the one before, and they add up to the bill above them")
     for reason, cause in {row.reason: row.cause for row in rows if row.cause}.items():
         echo(f"{reason}: {cause}")
+    if any(row.forecast for row in rows):
+        echo("forecast: the resource had no offer, so the chain took its schedule from earlier readings")
     if is_suspended:
         echo("suspended: the region was not coupled, so its energy has the suspension price unless it was scarce")
     billed = sum(row.paid or 0.0 for row in rows if row.kind != _CONTRACT)

@@ -12,6 +12,7 @@ from coordinator.interval.statements.topics import ALONE, Step, Topic
 from coordinator.ledger.formats.records import Device
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import Step as OfferStep
+from gridaccord.cli.accounts import bills
 from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import Chains
 from tests.coordinator.interval.interval_chain import register_meter
@@ -56,6 +57,19 @@ def test_a_feeder_in_which_nobody_offers_bids_for_its_households_and_roofs():
     chains.sign("village", Topic(hour(2), Step.GATE), b"")
     assert chains.of("village").offers(hour(2)) == {"bob": Curve(-2000, ()), "unit": SUN}
     assert chains.of("village").own_offers(hour(2)) == {}
+
+
+def test_bills_mark_a_schedule_that_the_owner_has_not_offered(capsys):
+    chains = metered_chains()
+    chains.schedule("A", 1)
+    chains.bill("A", 1, village=-5000)
+    close_gate_with_an_offer(chains, 2)
+    rows = Scheduled("feeder-village", -5000, 0), Scheduled("unit", 0, 0)
+    chains.sign("A", Topic(hour(2), Step.SCHEDULE, ALONE), Schedule(0, rows).encode())
+    listed = bills._rows(chains.chains["A"].state.view, "A", "", 1, is_excerpt=True)
+    assert {row.resource: row.forecast for row in listed} == {"feeder-village": True, "unit": False}
+    bills._show(listed, is_small=True)
+    assert "-5.000 forecast" in capsys.readouterr().out
 
 
 def test_an_older_chain_makes_no_forecast():
