@@ -178,7 +178,7 @@ class Offering:
                 return False
             rows = (region.position(offers.interval, name) for name, _ in offers.curves)
             is_scheduled = any(row and row.is_promise for row in rows)
-            return is_scheduled or dict(offers.curves).items() <= region.offers(offers.interval).items()
+            return is_scheduled or dict(offers.curves).items() <= region.own_offers(offers.interval).items()
 
     async def stop(self, log: Log) -> None:
         """Leave no hash on the chain. Then leave open offers for the power that flows on without the gateway."""
