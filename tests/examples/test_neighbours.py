@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 WALK = ["examples/street/README"]
 ANNOUNCED = {
     "tolerates no fault": "`init` warns that two validators survive no failure",
-    "cleared its last interval without the other regions": "get the suspension price, and raise an alert",
+    "cleared its last interval without the hub": "get the suspension price, and raise an alert",
     "has a schedule for house5": "`bills` fails until the first hour has its schedule",
     "contract-energy-unsure|contract-not-cleared": "Its strict folder issues nothing until the last hour is billed",
 }

@@ -21,6 +21,7 @@ from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
 from coordinator.settings.contract_file import ContractFile
 from gridaccord.cli.accounts import contract
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.extensions.contracts.economy_support import HOUR_S, Region, hour
 from tests.coordinator.extensions.contracts.test_contracts import TARIFF
@@ -268,3 +269,12 @@ def test_each_doubt_about_terms_has_its_code():
     diagnostics = tariff.warnings("carol")
     assert "carol" in raised("contract-without-owner", diagnostics).remedy
     assert raised("overlapping-contracts", tariff.overlap_warnings([tariff.model_copy(update={"name": "other"})]))
+
+
+def test_a_member_without_a_seat_learns_who_can_propose():
+    home = SimpleNamespace(
+        settings=SimpleNamespace(chains=[SimpleNamespace(name="valley")]),
+        genesis=lambda name: SimpleNamespace(has_module=lambda module: True),
+    )
+    with pytest.raises(ConfigurationError, match="use valley, or ask a member with a seat in coast"):
+        contract.own_region(home, "coast")

@@ -19,6 +19,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_books import feeder_with_account, parent_of
+from coordinator.interval.chain.region.sheet_books import last_borders
 from coordinator.interval.chain.region.silence import silent_loads_w
 from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
@@ -423,5 +424,7 @@ def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[tupl
             remedy = f"check that {parent.name} has admitted it, and has schedules"
         yield Kind.NO_SCHEDULE, f"has had no schedule since {since}: {remedy}"
     elif last is not None and last.attempt == ALONE and parent is None:
+        borders = last_borders(region)
+        missing = "the hub" if borders is not None and not borders.carriers else "the other regions"
         remedy = "check that every region has a connection to the hub, enough offers, and free collateral"
-        yield Kind.EXCLUDED, f"cleared its last interval without the other regions: {remedy}"
+        yield Kind.EXCLUDED, f"cleared its last interval without {missing}: {remedy}"

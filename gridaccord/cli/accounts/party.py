@@ -149,7 +149,8 @@ def own_region(home: Home, chain: str) -> str:
     if not regions:
         raise ConfigurationError(f"{home.path}: contracts are kept on regional chains, but this node validates none")
     if chain and chain not in regions:
-        raise ConfigurationError(f"--chain {chain}: the node validates no such region; use {' or '.join(regions)}")
+        remedy = f"use {' or '.join(regions)}, or ask a member with a seat in {chain} to run this command"
+        raise ConfigurationError(f"--chain {chain}: the node validates no such region; {remedy}")
     return chain or regions[0]
 
 

@@ -17,6 +17,7 @@ import pytest
 from coordinator.consensus.messages import Proposal, encode
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
+from coordinator.interval.statements.sheets import Borders
 from coordinator.interval.statements.topics import ALONE, Step, Topic
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
@@ -129,13 +130,18 @@ def test_a_region_without_a_schedule(tmp_path: Path) -> None:
     assert alerts(tmp_path, scheduled_region()) == [], "a stepper closes gates whatever the time is"
 
 
-def test_a_region_that_clears_alone(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("borders", "missing"),
+    [(None, "the other regions"), (Borders(0, ("electricity",)), "the other regions"), (Borders(0), "the hub")],
+)
+def test_a_region_that_clears_alone(tmp_path: Path, borders, missing) -> None:
     alone = Region()
     alone.chain.block((OFFERS, Offers(FIRST, (("load", Curve(0, ())),)).encode()), signer="bob")
     alone.state(Topic(FIRST, Step.GATE), b"")
-    assert alone.state(Topic(FIRST, Step.SCHEDULE, ALONE), Schedule(0, (Scheduled("load", 0, 0),)).encode()) == ""
+    schedule = Schedule(0, (Scheduled("load", 0, 0),), borders=borders)
+    assert alone.state(Topic(FIRST, Step.SCHEDULE, ALONE), schedule.encode()) == ""
     (alert,) = alerts(tmp_path, alone.chain)
-    assert "without the other regions" in alert
+    assert f"without {missing}" in alert
     assert "enough offers" in alert
 
 
