@@ -14,7 +14,7 @@ standing        the last gate whose standing offers are made
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.region.books import OFFER_KEY, STANDING_EVENT, OwnOffer, RegionIntervals
@@ -36,6 +36,8 @@ from coordinator.market.offers import MICRO, MarketRules, Step
 _SILENT = b"silent/"
 _STANDING = b"standing"
 _CENT_MICRO = MICRO // 100
+_AMPLE_PERCENT = 110
+"""Supply of this size also covers the losses of a grid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +71,8 @@ def make_standing_offers(context: Context) -> None:
     if not (free_events and (has_offers or parent_of(books) or not (silent or is_alone))):
         return
     books.records.put(_STANDING, gate.encode())
-    bid_micro_per_mwh = _above_all_supply(books, gate) if is_alone else None
-    offers = []
+    forecasts_w = {}
+    owners = {}
     for name in books.unoffered(gate):
         resource = books.resource(name)
         assert resource is not None, "only registered resources lack an offer"
@@ -83,9 +85,15 @@ def make_standing_offers(context: Context) -> None:
         highest_w = resource.highest_w if last is None or resource.kind == FEEDER_KIND else 0
         power_w = min(max(power_w, resource.lowest_w), highest_w)
         if power_w and not has_lost_meters(books, gate, name):
-            offers.append((name, OwnOffer(resource.owner, _curve(power_w, bid_micro_per_mwh), is_forecast=True)))
+            forecasts_w[name] = power_w
+            owners[name] = resource.owner
             if last is not None:
                 books.records.put(_SILENT + name.encode(), replace(last, stands_in=gate).encode())
+    bid_micro_per_mwh = _bid_in_shortage(books.offers(gate).values(), forecasts_w.values()) if is_alone else None
+    offers = [
+        (name, OwnOffer(owners[name], _curve(power_w, bid_micro_per_mwh), is_forecast=True))
+        for name, power_w in forecasts_w.items()
+    ]
     put_in_place(books, gate, offers, STANDING_EVENT, free_events)
 
 
@@ -94,18 +102,26 @@ def _curve(power_w: int, bid_micro_per_mwh: int | None) -> Curve:
 
     An injection goes just before the plants that cost nothing, because only those can be curtailed. A withdrawal is
     firm, and a hub suspends the market if it could explain a shortage. A region without neighbours is never suspended,
-    so there it gives way after the dearest plant.
+    so there it becomes a bid if supply is short.
     """
     if power_w > 0:
         return Curve(0, (Step(power_w, -_CENT_MICRO),))
     return Curve(power_w, () if bid_micro_per_mwh is None else (Step(-power_w, bid_micro_per_mwh),))
 
 
-def _above_all_supply(books: RegionIntervals, gate: Interval) -> int:
-    """Return the price per MWh, in micro-units, at which a bid can use all offered supply."""
-    selling = (curve for curve in books.offers(gate).values() if curve.highest_w)
-    dearest = max([0, *(step.price_micro_per_mwh for curve in selling for step in curve.steps)])
-    return min(dearest + _CENT_MICRO, MarketRules().price_cap_micro_per_mwh)
+def _bid_in_shortage(offers: Collection[Curve], forecasts_w: Iterable[int]) -> int | None:
+    """Return the price per MWh, in micro-units, that forecast demand bids. Return None if supply is ample.
+
+    Losses and full lines lift an LMP above the dearest offer. So a bid of less than twice that could leave supply
+    unused.
+    """
+    highest_w = [*(curve.highest_w for curve in offers), *forecasts_w]
+    supply_w = sum(power_w for power_w in highest_w if power_w > 0)
+    firm_demand_w = supply_w - sum(highest_w)
+    if 100 * supply_w >= _AMPLE_PERCENT * firm_demand_w:
+        return None
+    dearest = max([0, *(step.price_micro_per_mwh for curve in offers if curve.highest_w for step in curve.steps)])
+    return min(2 * dearest + _CENT_MICRO, MarketRules().price_cap_micro_per_mwh)
 
 
 def withdraw_standing_offers(books: RegionIntervals, gate: Interval, names: Iterable[str]) -> None:

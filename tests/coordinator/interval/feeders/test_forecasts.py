@@ -80,11 +80,12 @@ def test_an_older_chain_makes_no_forecast():
     assert [*chains.of("A").offers(hour(2))] == ["unit"]
 
 
-def test_in_a_region_without_neighbours_a_forecast_gives_way_after_the_dearest_plant():
+@pytest.mark.parametrize(("dear_w", "bid"), [(4499, (OfferStep(5000, 160_010_000),)), (4500, ())])
+def test_in_a_region_without_neighbours_a_forecast_gives_way_only_if_supply_is_short(dear_w, bid):
     chains = metered_chains()
     chains.schedule("A", 1)
     chains.bill("A", 1, village=-5000)
     with chains.edited("A") as books:
         books.records.put(BORDERS_KEY, Borders(0).encode())
-    close_gate_with_an_offer(chains, 2, Curve(0, (OfferStep(1000, 50_000_000), OfferStep(1000, 80_000_000))))
-    assert chains.of("A").offers(hour(2))["feeder-village"] == Curve(-5000, (OfferStep(5000, 80_010_000),))
+    close_gate_with_an_offer(chains, 2, Curve(0, (OfferStep(1000, 50_000_000), OfferStep(dear_w, 80_000_000))))
+    assert chains.of("A").offers(hour(2))["feeder-village"] == Curve(-5000, bid)

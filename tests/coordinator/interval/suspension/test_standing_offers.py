@@ -15,6 +15,9 @@ from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEv
 from gridaccord.member.gateway.dispatch import instructed
 from tests.coordinator.interval.interval_chain import register_meter
 from tests.coordinator.interval.suspension.valley import LINE_KW, REGION_OF, Valley, hour, sells, takes
+from topology.dc_builder import build_dc_network
+from topology.grid import Branch, Bus, Grid
+from topology.regions import cut_network
 
 pytestmark = pytest.mark.slow
 
@@ -62,6 +65,30 @@ def test_a_load_that_never_offers_counts_with_its_last_reading_but_gets_no_instr
     assert silent_loads_w(valley.books("town")) == {}, "it has not stopped, so no alert asks for its gateway"
     assert instructed(valley.chain("town").state.view, hour(1), ["square", "engine"]) == {"engine"}
     assert valley.failures() == []
+
+
+class LoneTown(Valley):
+    """The town has no neighbours. The line from its engine to the square loses 0.4 % at 400 kW."""
+
+    def _grid(self, *_):
+        grid = Grid(
+            "town", 1, (Bus("plant"), Bus("town")), (Branch("line", "plant", "town", 0.01, 0.01),), (), losses=True
+        )
+        self.names = ("town",)
+        return cut_network(build_dc_network(grid), ["town", "town"]), [{"engine": "plant", "square": "town"}]
+
+
+@pytest.mark.parametrize(
+    ("engine_kw", "served_kw", "price"), [(900, 400, 90.72), (420, 400, 90.72), (300, 299.1, 180.01)]
+)
+def test_a_lone_region_serves_its_forecast_although_losses_lift_the_price(tmp_path, engine_kw, served_kw, price):
+    valley = LoneTown(tmp_path)
+    register_meter(valley.chain("town"), "square.withdrawn", "alice")
+    valley.offers = {"engine": sells(engine_kw, 90)}
+    valley.trade(0)
+    valley.bill(0, square=-400)
+    valley.trade(1)
+    assert valley.schedule(1, "square") == pytest.approx((-served_kw, price), abs=0.01)
 
 
 def test_old_readings_count_at_the_same_time_of_day_and_an_injection_only_for_two_days(tmp_path: Path) -> None:
