@@ -13,7 +13,8 @@ import numpy as np
 
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.offers import MICRO, StepKind
-from coordinator.scheduling.model import SEARCHED_UP_TO, SECONDS_PER_HOUR, UnitPlan, Worth
+from coordinator.scheduling.model import SEARCHED_UP_TO, SECONDS_PER_HOUR, Worth
+from coordinator.scheduling.programs.period_reserves import PlacedReserves
 from coordinator.scheduling.programs.periods import StoreLimits
 from coordinator.scheduling.programs.whole_period import (
     BudgetPeriod,
@@ -24,8 +25,9 @@ from coordinator.scheduling.programs.whole_period import (
 )
 from gridaccord.planning.allotment import Allotment, LastLevel, Outline, Shares
 from gridaccord.planning.market_model import ScenarioMarket
-from gridaccord.planning.schedules.inputs import committed_units, units_at_sites
+from gridaccord.planning.schedules.inputs import committed_units, units_at_sites, unplanned_holders
 from gridaccord.planning.schedules.planning import PlannedDay
+from gridaccord.planning.schedules.reserves import market_reserves, reserve_rows
 from gridaccord.planning.schedules.stores import recorded_worth
 from gridaccord.planning.storage_plans.coarse import columns_of
 from gridaccord.planning.storage_plans.outlook import EXACT_COLUMNS, Optimum
@@ -45,7 +47,8 @@ class BudgetHorizon:
     """The program of a market that has no allotment yet. The stores named in `cyclic` choose their first energy.
 
     If the program would be too large, a sample of the intervals stands for all, and the horizon is not `is_exact`.
-    Only an exact horizon `has_units` with all their rules. They run as in the `days`, or else the program commits them.
+    Only an exact horizon `has_units` with all their rules, and with the reserves that they must hold. They run as in
+    the `days`, or else the program commits them.
     """
 
     def __init__(
@@ -74,6 +77,7 @@ class BudgetHorizon:
         self._rows = [self._add_row(budget) for budget in case.budgets]
         self._budgeted_places = dict(self._places)
         self._units = list(self._placed_units(days)) if has_units else []
+        self._held = self._placed_reserves() if has_units and reserve_rows(case) else PlacedReserves()
         # Starts count as often as their day.
         self._day_weights = np.ones(len(self._hours))
         for day in market.days if has_units else ():
@@ -89,7 +93,7 @@ class BudgetHorizon:
         rules = self._market.parameters.rules
         first_wh = first_energies_wh(self.sites)
         return BudgetProgram(
-            self._periods, self._rows, self.sites, limits, first_wh, self._is_cyclic, rules, self._units
+            self._periods, self._rows, self.sites, limits, first_wh, self._is_cyclic, rules, self._units, self._held
         )
 
     def optimum(self, program: BudgetProgram, plan: BudgetPlan) -> Optimum | None:
@@ -142,18 +146,35 @@ class BudgetHorizon:
 
     def _placed_units(self, days: Sequence[PlannedDay]) -> Iterator[PlacedUnit]:
         market = self._market
-        planned = defaultdict[str, list[tuple[bool, int, int]]](list)
+        is_on = defaultdict[str, list[bool]](list)
         for _, unit, own in (entry for day in days for entry in day.units):
-            planned[unit.name] += zip(own.on, own.power_w, own.reserve_w, strict=True)
+            is_on[unit.name] += own.on
         for stretch in _groups(market.intervals, len(market.intervals)):
             numbers = range(stretch[0], stretch[-1] + 1)
             intervals = market.intervals[numbers.start : numbers.stop]
             for unit, site in units_at_sites(
                 market.case, intervals, market.parameters.rules, market.parameters.segments
             ):
-                plan = UnitPlan(*zip(*planned[unit.name][numbers.start : numbers.stop], strict=True)) if days else None
+                decided = is_on[unit.name][numbers.start : numbers.stop] if days else None
                 place = self._places.setdefault(unit.name, len(self._places))
-                yield PlacedUnit(unit, place, market.case.grid.site_position[site], numbers, plan)
+                yield PlacedUnit(unit, place, market.case.grid.site_position[site], numbers, decided)
+
+    def _placed_reserves(self) -> PlacedReserves:
+        """Return the reserves. Each holder that is no store gets a place, so that its steps stay apart."""
+        market = self._market
+        reserves = market_reserves(
+            market.case,
+            market.intervals,
+            [*map(market.offers, range(len(market.intervals)))],
+            [placed.unit for placed in self._units],
+            {site.store.name: site.bus for site in self.sites},
+            unplanned_holders(market.case) if market.planning.is_priced else None,
+        )
+        stores = {site.store.name: place for place, site in enumerate(self.sites)}
+        for holder in reserves.holders:
+            if holder.name not in stores:
+                self._places.setdefault(holder.name, len(self._places))
+        return PlacedReserves(reserves, self._places, stores)
 
     def _co2_price_parts(self, prices: FloatArray) -> Sequence[float | None]:
         per_t = [

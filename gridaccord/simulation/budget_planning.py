@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from math import isclose
 from typing import NamedTuple
 
 import numpy as np
@@ -77,8 +78,7 @@ def planned_period(
         return cycles, horizon.optimum(program, plan), horizon.allotment(plan)
     market = market_with(with_cycles(case, cycles)).focused()
     if searched:
-        # The days may start further units, for reserve or for outages.
-        best = _Round.of(market, horizon.committed_allotment(plan))
+        best, bound = _searched_round(market, horizon, plan, bound)
     else:
         best, bound = _cheapest_round(market, horizon, plan)
     return cycles, None, _final_allotment(market, best, bound)
@@ -130,6 +130,21 @@ class _Round(NamedTuple):
         return self.plan.cost + self.switching_cost
 
 
+def _searched_round(
+    market: ScenarioMarket, horizon: BudgetHorizon, plan: BudgetPlan, bound: float
+) -> tuple[_Round, float]:
+    """Return the round that follows a search, and a bound. As in all rounds, neither counts the cost of reserve.
+
+    The search does not know that only running units pick up lost power. If that matters, rounds by prices compete.
+    """
+    followed = _Round.of(market, horizon.committed_allotment(plan))
+    if not market.case.grid.terminals or isclose(followed.cost, plan.cost - plan.reserve_cost, rel_tol=_ACCEPTED_GAP):
+        return followed, bound - plan.reserve_cost
+    relaxed = BudgetHorizon(market)
+    steered, bound = _cheapest_round(market, relaxed, relaxed.program().within_budgets())
+    return min(followed, steered, key=lambda one: one.cost), bound
+
+
 def _cheapest_round(market: ScenarioMarket, relaxed: BudgetHorizon, relaxed_plan: BudgetPlan) -> tuple[_Round, float]:
     """Return the cheapest round and a bound, given the optimum if units need no commitment."""
     prices = relaxed_plan.prices
@@ -163,15 +178,17 @@ def _cheapest_round(market: ScenarioMarket, relaxed: BudgetHorizon, relaxed_plan
 
 
 def _final_allotment(market: ScenarioMarket, best: _Round, bound: float) -> Allotment:
-    """Return the allotment for the units of a round. It has their true ramps, unless their series break these."""
+    """Return the allotment for the units of a round. It has their true ramps, unless their series break these.
+
+    Only the round's own program has the shares in the pick-up of lost power, so a market with such outages keeps it.
+    """
     horizon = best.running
     plan = best.plan._replace(cost=best.cost)
-    if horizon.is_exact:
+    if horizon.is_exact and not market.case.grid.terminals:
         with suppress(InfeasibleError):
             with_ramps = BudgetHorizon(market, has_units=True, days=best.days)
             plan = with_ramps.program().within_budgets()
             horizon = with_ramps
-    warnings = _gap_warnings(gap_between(plan.cost, bound), market.planning.effort.gap)
-    return replace(
-        horizon.committed_allotment(plan, best.days), gap_cost=max(plan.cost - bound, 0.0), warnings=warnings
-    )
+    cost = plan.cost - plan.reserve_cost
+    warnings = _gap_warnings(gap_between(cost, bound), market.planning.effort.gap)
+    return replace(horizon.committed_allotment(plan, best.days), gap_cost=max(cost - bound, 0.0), warnings=warnings)

@@ -23,5 +23,6 @@ clearings         the clearing of each period, as the optimum of a look-ahead ha
 look_ahead        any range of periods, on a known grid
 feeder_answers    the look-ahead of one feeder, which answers the prices at its head
 feeder_sketch     the summed offers and stores of the feeders at one head, and their cuts
+period_reserves   the reserves of a whole study
 whole_period      the look-ahead of a whole study, with cycles, budgets and committed units
 """

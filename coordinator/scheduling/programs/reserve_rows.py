@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from coordinator.scheduling.disclosure import Disclosure
-from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Store, Unit
-from coordinator.scheduling.programs.formulation import Terms, times
-from coordinator.scheduling.programs.solver import Program
+from coordinator.scheduling.model import MILLION, SECONDS_PER_HOUR, Unit
+from coordinator.scheduling.programs.formulation import Formulation, Terms, times
 from coordinator.scheduling.programs.store_rows import StoreColumns
 from coordinator.scheduling.programs.unit_rows import UnitColumns
 from coordinator.scheduling.reserves import Side
@@ -17,7 +16,7 @@ AwardTerms = tuple[Terms, Terms]
 
 
 def add_awards(
-    program: Program,
+    program: Formulation,
     disclosure: Disclosure,
     units: Sequence[UnitColumns],
     stores: StoreColumns,
@@ -30,13 +29,13 @@ def add_awards(
         place = int(name)
         for number, period in enumerate(disclosure.periods):
             if place < len(units):
-                awards = _of_unit(program, assets.units[place], units[place], number, sides)
+                awards = awards_of_unit(program, assets.units[place], units[place], number, sides)
             elif (store := place - len(units)) < len(assets.stores):
-                awards = _of_store(program, assets.stores[store], stores, store, number, sides)
+                awards = awards_of_store(program, stores, store, number, sides, assets.stores[store].at(number).min_wh)
             else:
                 steps = zip(period.steps, step_columns[number], strict=True)
                 own = [(column, width_w) for (site, width_w, _), column in steps if site == store - len(assets.stores)]
-                awards = _within(program, [(column, 1) for column, _ in own], 0, sum(w for _, w in own), sides)
+                awards = awards_within(program, [(column, 1) for column, _ in own], 0, sum(w for _, w in own), sides)
             for side, award in zip(sides, awards, strict=True):
                 for column, _ in award:
                     program.add_cost(column, side.price * hours * period.weight / MILLION)
@@ -44,11 +43,11 @@ def add_awards(
     return of_holders
 
 
-def _award(program: Program, side: Side) -> Terms:
+def _award(program: Formulation, side: Side) -> Terms:
     return [(program.column(0, side.most_w / MILLION), 1)] if side.most_w else []
 
 
-def _within(program: Program, power: Terms, low_w: int, high_w: int, sides: tuple[Side, Side]) -> AwardTerms:
+def awards_within(program: Formulation, power: Terms, low_w: int, high_w: int, sides: tuple[Side, Side]) -> AwardTerms:
     up, down = (_award(program, side) for side in sides)
     if up:
         program.row([*power, *up], high=high_w / MILLION)
@@ -57,7 +56,9 @@ def _within(program: Program, power: Terms, low_w: int, high_w: int, sides: tupl
     return up, down
 
 
-def _of_unit(program: Program, unit: Unit, columns: UnitColumns, number: int, sides: tuple[Side, Side]) -> AwardTerms:
+def awards_of_unit(
+    program: Formulation, unit: Unit, columns: UnitColumns, number: int, sides: tuple[Side, Side]
+) -> AwardTerms:
     output = unit.output(number)
     if output is None or not columns.most[number] or output.min_w == output.max_w:
         return [], []
@@ -78,15 +79,15 @@ def _of_unit(program: Program, unit: Unit, columns: UnitColumns, number: int, si
     return up, down
 
 
-def _of_store(
-    program: Program, store: Store, stores: StoreColumns, place: int, number: int, sides: tuple[Side, Side]
+def awards_of_store(
+    program: Formulation, stores: StoreColumns, place: int, number: int, sides: tuple[Side, Side], least_wh: float
 ) -> AwardTerms:
-    if store.burns_fuel:
+    if stores.limits.burns_fuel[number, place]:
         return [], []
     up, down = (_award(program, side) for side in sides)
     for award, is_down in ((up, False), (down, True)):
-        limits = stores.room_for_reserve(number, place, store.at(number).min_wh, is_down=is_down) if award else []
+        limits = stores.room_for_reserve(number, place, least_wh, is_down=is_down) if award else []
         # A reservoir makes room by spilling.
-        for terms, most_mw in limits[:1] if is_down and max(store.inflow_w) > 0 else limits:
+        for terms, most_mw in limits[:1] if is_down and stores.limits.used_wh[:, place].min() < 0 else limits:
             program.row([*terms, *award], high=most_mw)
     return up, down

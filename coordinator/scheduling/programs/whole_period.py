@@ -8,7 +8,7 @@ The dual of that row is the shadow price of the budget.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import NamedTuple
 
 import numpy as np
@@ -18,12 +18,15 @@ from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.errors import SolverError
 from coordinator.market.linear_program import ProgramArrays, Solution
 from coordinator.market.offers import MICRO, USUAL_VIOLATION_PER_MWH, MarketRules, StepKind
-from coordinator.scheduling.model import SECONDS_PER_HOUR, Effort, Unit, UnitPlan, Worth
+from coordinator.scheduling.model import SECONDS_PER_HOUR, Effort, Unit, Worth
 from coordinator.scheduling.programs.formulation import Entries, Variables, widened
 from coordinator.scheduling.programs.look_ahead import LookAhead, Plan, SoftRows
+from coordinator.scheduling.programs.period_reserves import PlacedReserves, add_reserves
 from coordinator.scheduling.programs.periods import Period, PlacedStore, StoreLimits
+from coordinator.scheduling.programs.reserve_rows import AwardTerms, awards_of_store, awards_of_unit, awards_within
 from coordinator.scheduling.programs.store_rows import StoreColumns
 from coordinator.scheduling.programs.unit_rows import UnitColumns, Weights
+from coordinator.scheduling.reserves import Side
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW
@@ -55,17 +58,20 @@ class BudgetPeriod(NamedTuple):
 
 
 class PlacedUnit(NamedTuple):
-    """A committed unit in consecutive periods, with its place and site. A `plan` fixes its states and reserve."""
+    """A committed unit in consecutive periods, with its place and site. `decided` fixes when it runs."""
 
     unit: Unit
     place: int
     site: int
     periods: range
-    plan: UnitPlan | None = None
+    decided: Sequence[bool] | None = None
 
 
 class BudgetPlan(NamedTuple):
-    """An optimum. `power_w` and `is_on` are by period and unit. A positive price belongs to an upper limit."""
+    """An optimum. `power_w` and `is_on` are by period and unit. A positive price belongs to an upper limit.
+
+    `reserve_cost` is the part of the `cost` that is due to offers of reserve and to missing reserve.
+    """
 
     stores: Plan
     power_w: FloatArray
@@ -73,6 +79,7 @@ class BudgetPlan(NamedTuple):
     cost: float
     closing_values_per_mwh: FloatArray
     is_on: BoolArray
+    reserve_cost: float
 
 
 class UnitSteps(NamedTuple):
@@ -131,7 +138,8 @@ class BudgetProgram(LookAhead):
         first_wh: FloatArray,
         is_cyclic: BoolArray,
         rules: MarketRules,
-        units: Sequence[PlacedUnit] = (),
+        units: Sequence[PlacedUnit],
+        held: PlacedReserves,
     ) -> None:
         # With gaps, stores begin and end each stretch with their first energy.
         restarts = [number for number, at in enumerate(periods) if at.follows_gap]
@@ -154,7 +162,10 @@ class BudgetProgram(LookAhead):
         steps = np.concatenate(self._steps)[place >= 0]
         entries: list[Entries] = [(self._offer_period[steps] * len(self._on[0]) + place[place >= 0], steps, 1.0)]
         first = self._program.column_count
+        self._committed: dict[tuple[str, int], tuple[PlacedUnit, UnitColumns]] = {}
         entries += [self._add_unit(placed, periods) for placed in units]
+        add_awards = partial(self._add_awards, held, periods)
+        self._reserve_columns = add_reserves(self._program, held.reserves, add_awards, self._weight[:, 0], rules)
         self._unit_columns = slice(first, self._program.column_count)
         self._power = self._program.matrix(self._on.size, entries)
         self._budgets = self._budget_rows(rows)
@@ -193,9 +204,9 @@ class BudgetProgram(LookAhead):
         values = self._values(solution)
         power_w = (self._unit_fixed_mw + (self._power @ values).reshape(self._on.shape)) * W_PER_MW
         cost = self._total_cost(solution, self._penalty(solution))
-        return BudgetPlan(
-            plan, power_w, prices, cost, self._closing_values(solution), values[self._on] * (self._on >= 0) > 0.5
-        )
+        is_on = values[self._on] * (self._on >= 0) > 0.5
+        of_reserves = self.variables.cost[self._reserve_columns] @ values[self._reserve_columns] * self._mean_weight_h
+        return BudgetPlan(plan, power_w, prices, cost, self._closing_values(solution), is_on, float(of_reserves))
 
     def cost_at(self, prices: FloatArray) -> float:
         """Return the lowest cost if budgets can be bought and sold at these prices. No plan within them is cheaper."""
@@ -398,16 +409,28 @@ class BudgetProgram(LookAhead):
             self._weight[numbers, 0].tolist(), [periods[at].switching_weight / self._mean_weight_h for at in numbers]
         )
         duration_s = round(self._hours.item(0) * SECONDS_PER_HOUR)
-        unit = UnitColumns(
-            self._program, placed.unit, len(numbers), duration_s, placed.plan.on if placed.plan else None, 0.0, weights
-        )
-        if placed.plan and any(placed.plan.reserve_w):
-            self._program.variables.low[unit.reserve] = np.array(placed.plan.reserve_w) / W_PER_MW
+        unit = UnitColumns(self._program, placed.unit, len(numbers), duration_s, placed.decided, 0.0, weights)
+        self._committed |= {(placed.unit.name, number): (placed, unit) for number in numbers}
         self._on[numbers, placed.place] = unit.on
         terms = [(number, *term) for number, power in zip(numbers, unit.power, strict=True) for term in power]
         period, columns, factor = map(np.array, zip(*terms, strict=True))
         self._connect(period, np.full(len(period), placed.site), columns, factor)
         return period * self._on.shape[1] + placed.place, columns, factor
+
+    def _add_awards(
+        self, held: PlacedReserves, periods: Sequence[BudgetPeriod], holder: str, number: int, sides: tuple[Side, Side]
+    ) -> AwardTerms:
+        if (holder, number) in self._committed:
+            placed, columns = self._committed[holder, number]
+            return awards_of_unit(self._program, placed.unit, columns, number - placed.periods.start, sides)
+        if (store := held.stores.get(holder)) is not None:
+            least_wh = self._limits.least_wh[:, store]
+            # As in a day, a call of reserve may take the energy that the store keeps only for the end.
+            callable_wh = least_wh[-2:].min() if number == len(periods) - 1 else least_wh[number]
+            return awards_of_store(self._program, self._stores, store, number, sides, float(callable_wh))
+        is_own = periods[number].unit_of_step == held.units[holder]
+        power = [(column, 1.0) for column in self._steps[number][is_own].tolist()]
+        return awards_within(self._program, power, 0, int(periods[number].period.steps.width_w[is_own].sum()), sides)
 
     def _budget_rows(self, rows: Sequence[BudgetRow]) -> SoftRows:
         """Return the rows. Each is divided by its `_scale`, so that the largest use per MW is 1."""

@@ -29,7 +29,7 @@ from gridaccord.planning.schedules.reserves import (
     paying_sites,
     region_reserves,
     required_parts_w,
-    reserve_rows,
+    reserve_of_all,
     stand_in_holders,
     without_reserve,
 )
@@ -41,7 +41,6 @@ from gridaccord.scenario.units import within_limits
 from topology.grid import (
     ELECTRICITY,
     MINIMUM,
-    RESERVE,
     Case,
     CostRow,
     ReserveRow,
@@ -161,8 +160,7 @@ def region_days(
     curved = {region: _by_name(given) for region, given in own.items()}
     for unit, site in units:
         curved[region_of_site[site]][unit.name] = running[unit.name]
-    rows = reserve_rows(case)
-    of_all = next((row for row in rows if row.id == RESERVE[1] and not day_ahead), ReserveRow(""))
+    of_all = ReserveRow("") if day_ahead else reserve_of_all(case)
     reserve_w = required_parts_w(case, of_all, intervals, own, region_of_site)
     holders = [unit for unit, _ in units], {store.name: site for store, site in stores}
     unplanned = (unplanned_holders(case) if is_whole_market else named_holders(case)) if day_ahead else set()

@@ -29,6 +29,11 @@ def reserve_rows(case: Case) -> list[ReserveRow]:
     return [ReserveRow(RESERVE[1]), *rows] if is_implied else list(rows)
 
 
+def reserve_of_all(case: Case) -> ReserveRow:
+    """Return the upward reserve of the whole grid, or else a reserve that requires nothing."""
+    return next((row for row in reserve_rows(case) if row.id == RESERVE[1]), ReserveRow(""))
+
+
 def named_holders(case: Case) -> set[str]:
     """Return the ids of the resources that the case names for reserve. They may hold it without being planned."""
     offering = (offer.id for offer in case.commitment.reserve_offers)
@@ -153,6 +158,26 @@ def region_reserves(
         )
         for region, own in holders.items()
     }
+
+
+def market_reserves(
+    case: Case,
+    intervals: Sequence[MarketInterval],
+    offers: Sequence[Sequence[Offer]],
+    planned: Sequence[Unit],
+    bus_of_store: Mapping[str, str],
+    unplanned: Collection[str] | None,
+) -> Reserves:
+    """Return the reserves of all regions together. `unplanned` is None if the market does not buy them.
+
+    Its plans then hold only the upward reserve of all, in planned units, and at no price.
+    """
+    in_one_region = dict.fromkeys(case.grid.site_position, "")
+    if unplanned is not None:
+        return region_reserves(case, intervals, {"": offers}, in_one_region, planned, bus_of_store, unplanned)[""]
+    required_w = required_parts_w(case, reserve_of_all(case), intervals, {"": offers}, in_one_region)[""]
+    holders = {unit.name: Holder(unit.name, (RESERVE[1],), unit.max_reserve_w) for unit in planned}
+    return Reserves((Requirement(RESERVE[1], False, required_w),), tuple(holders.values()))
 
 
 def paying_sites(case: Case, region_of_site: Mapping[str, str], region: str) -> tuple[tuple[str, tuple[str, ...]], ...]:

@@ -10,7 +10,21 @@ import gridaccord as ga
 from tests.gridaccord.support import gridaccord, hour
 from tests.support.diagnostics import codes_of, raised
 from topology.csv_folder import write_csv_folder
-from topology.grid import Branch, Bus, Case, CostRow, Grid, InvestmentPeriod, Resource, StoreRow
+from topology.grid import (
+    RESERVE,
+    Branch,
+    Bus,
+    Case,
+    Commitment,
+    CostRow,
+    Grid,
+    InvestmentPeriod,
+    ReserveOffer,
+    ReserveRow,
+    Resource,
+    StoreRow,
+    UnitRules,
+)
 from topology.series import DISCOUNT, WEIGHT, Series
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
@@ -52,6 +66,53 @@ def figures(case, workers=None, **keys):
 )
 def test_the_studied_hours_bear_their_share(case, keys, hours):
     assert figures(case, **keys) == [70 * hours, 3500 * hours, 50]
+
+
+def coal_hours(commitment, oil_mw=100, stores=()):
+    """Return three hours of 150 MW, in which coal may make 150 MWh. It has a minimum of 50 MW, and costs 10 an hour."""
+    coal = replace(COAL, min_mw=50, pickup_share=1)
+    others = Resource("hydro", "b", 0, 200), Resource("oil", "b", 0, oil_mw, pickup_share=1)
+    costs = CostRow("coal", (10, 20)), CostRow("hydro", (0, 50)), CostRow("oil", (0, 90))
+    case = Case(replace(GRID, resources=(coal, *others)), costs, stores=stores)
+    return replace(
+        timed(3, {("demand", "b"): 150}, case=case), commitment=replace(commitment, units=(UnitRules("coal"),))
+    )
+
+
+def buying_reserve_of_coal_or(other):
+    reserve = ReserveRow("spin", required_mw=40, units=("coal", other.id))
+    return Commitment(reserves=(reserve,), reserve_offers=(ReserveOffer("coal", up_price=1), other))
+
+
+BATTERY = StoreRow("battery", "b", 40, 40, 40, cyclic=True)
+
+
+@pytest.mark.parametrize(
+    ("case", "keys", "hours_on"),
+    [
+        (coal_hours(buying_reserve_of_coal_or(ReserveOffer("oil", up_price=15))), {"day_ahead": True}, 3),
+        (coal_hours(buying_reserve_of_coal_or(ReserveOffer("oil", up_mw=39))), {"day_ahead": True}, 3),
+        (coal_hours(buying_reserve_of_coal_or(ReserveOffer("oil"))), {"day_ahead": True}, 1),
+        (
+            coal_hours(buying_reserve_of_coal_or(ReserveOffer("battery")), stores=(BATTERY,)),
+            {"day_ahead": True},
+            1,
+        ),
+        (
+            coal_hours(Commitment(series={RESERVE: (1.0,) * 3}, reserve_offers=(ReserveOffer("coal"),))),
+            {"commitment": True},
+            3,
+        ),
+        (coal_hours(Commitment(), oil_mw=60), {"commitment": True, "security": ["unit-hydro"]}, 3),
+    ],
+    ids=["dear reserve", "scarce reserve", "free reserve", "a store's reserve", "held reserve", "room for an outage"],
+)
+def test_a_unit_spreads_its_share_over_the_hours_that_need_it(case, keys, hours_on):
+    result = ga.Study(case, co2_limit_t=50 * 8760, **keys).simulate()
+    assert (result.dispatch["coal"] > 0).sum() == hours_on
+    assert result.totals["production_cost"] == pytest.approx(150 * 20 + 300 * 50 + 10 * hours_on, abs=0.1)
+    assert result.lmp.to_numpy().max() == pytest.approx(50, abs=0.01)
+    assert not {"plan-gap", "plan-shortfall", "missing-pickup", "budget-not-kept"} & {*codes_of(result.diagnostics)}
 
 
 def test_a_leap_year_has_the_limit_of_a_year():
