@@ -41,6 +41,8 @@ def main() -> None:
     clock = SkippingClock(Path(sys.argv.pop(1)))
     with ExitStack() as stack:
         stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns))
+        # To a node, the skipped time has really passed. Its blocks would ignore a mere jump of the time of day.
+        stack.enter_context(patch("coordinator.runtime.Runtime.uptime_s", staticmethod(clock.now_s)))
         if sys.argv[1] == "gateway":
             skipping = SimpleNamespace(monotonic=clock.now_s, sleep=sleep)
             for module in (
