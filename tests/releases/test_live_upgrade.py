@@ -357,6 +357,7 @@ def change_over_with_open_intervals(folder, source):
         pilot.init(source)
         pilot.start("grid", "serve", pilot.home("grid"), source=source)
         pilot.serve("rival", source=source)
+        succeed("status", pilot.home("grid"), "--wait")
         for region in OWNERS:
             pilot.gateway(region)  # One of 0.10.0 cannot read a schedule with borders.
         pilot.until(lambda: measured_bills(pilot) and hub().running is None and hub().ended is not None, 300)
