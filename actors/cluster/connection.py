@@ -148,7 +148,7 @@ def _check_token_modes(address: str) -> None:
     Ray refuses such a process too, but only after many attempts, and without saying which side lacks the token.
     """
     has_port = "://" not in address and ":" in address
-    demands_token = os.environ.get(_AUTH_MODE, "token") == "token" and _private(_TOKEN_LOADER)().has_token()
+    demands_token = os.environ.get(_AUTH_MODE, "token") == "token"
     if not (has_port and demands_token and _answers_without_token(address)):
         return
     problem = f"the Ray cluster at {address} uses no token, but this process demands one"

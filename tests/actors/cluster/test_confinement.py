@@ -23,6 +23,8 @@ assert ray.get(ray.remote(lambda: 7).remote()) == 7
 ray.shutdown()
 """
 OF_THE_TESTS = """
+import os
+os.environ["RAY_AUTH_MODE"] = "disabled"
 import ray
 from actors.cluster.connection import connected
 from tests.actors.cluster.ray_nodes import ray_nodes

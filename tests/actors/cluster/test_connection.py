@@ -50,6 +50,29 @@ def test_the_token_of_a_local_cluster_is_forgotten_before_joining_another(tmp_pa
     assert printed.split() == ["True", "False"]
 
 
+WITHOUT_ANY_TOKEN = """
+from concurrent.futures import ThreadPoolExecutor
+import grpc
+from actors.cluster.connection import connect
+calls = {"GetClusterId": grpc.unary_unary_rpc_method_handler(lambda *_: b"")}
+head = grpc.server(ThreadPoolExecutor(), [grpc.method_handlers_generic_handler("ray.rpc.NodeInfoGcsService", calls)])
+port = head.add_insecure_port("127.0.0.1:0")
+head.start()
+connect(f"127.0.0.1:{port}")
+"""
+
+
+@pytest.mark.slow
+def test_a_machine_without_a_token_learns_how_to_join_a_cluster_without_one(tmp_path):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("RAY_")}
+    command = [sys.executable, "-c", WITHOUT_ANY_TOKEN]
+    done = subprocess.run(
+        command, env=environment | {"HOME": str(tmp_path)}, capture_output=True, text=True, check=False
+    )
+    assert "ServiceError: the Ray cluster at 127.0.0.1" in done.stderr
+    assert "or set RAY_AUTH_MODE=disabled here" in done.stderr
+
+
 BESIDE_AN_OPEN_CHANNEL = """
 import asyncio
 from unittest.mock import patch
