@@ -185,6 +185,8 @@ class Amendment:
         terms = self.charter.terms
         keys = {one.name: (one.validator_key, one.participant_key) for one in self.charter.members}
         warnings = check_chains(terms, keys, views)
+        # Its default differs between releases, so terms without it ask for no change.
+        unstated = {"fallback"} if terms.intervals is None or terms.intervals.fallback is None else set()
         for chain in terms.chains:
             if chain.role is None:
                 problem = "is not used, because new terms cover only the hub and regions"
@@ -192,7 +194,7 @@ class Amendment:
             elif chain.name in views and chain.name in self.documents.genesis and chain.name not in self.joining:
                 whole = self.documents.with_books(chain)
                 wanted = self.documents.content(chain, self.hub if chain.is_member else None)
-                if kept := sorted({*_kept_keys(whole, wanted, documents[chain.name], views[chain.name])}):
+                if kept := sorted({*_kept_keys(whole, wanted, documents[chain.name], views[chain.name])} - unstated):
                     problem = f"new terms do not change its {', '.join(kept)}"
                     remedy = "`gridaccord signal` changes a running chain"
                     warnings.append(codes.SETTING_NOT_AMENDED(f"chain {chain.name}: {problem}", kept, remedy))

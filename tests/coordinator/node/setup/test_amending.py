@@ -173,6 +173,17 @@ def test_a_stranger_cannot_take_the_name_of_a_member(grown):
 
 
 @pytest.mark.slow
+def test_only_terms_that_state_another_fallback_are_warned_that_it_stays(tmp_path):
+    founding = Founding(tmp_path, fallback="zero_exchange").prepare_all()
+    for name in MEMBERS:
+        founding.fingerprint(name)
+        start_ledgers(tmp_path / name)
+    for stated in ({}, {"fallback": "held"}):
+        amended = Founding(tmp_path, **LATER, **stated).prepare_all().amend("alpha", "--dry-run")
+        assert (amended.code, "do not change its fallback" in amended.err) == (0, bool(stated))
+
+
+@pytest.mark.slow
 def test_new_terms_change_no_balance_and_say_what_they_leave_unused(grown):
     grid = own_grid(grown.grid, "north")
     rich = [{"owner": "alpha", "asset": "EUR", "balance": 10**15}]
