@@ -7,9 +7,10 @@ from dataclasses import dataclass, field, replace
 from sqlite3 import Connection
 
 from coordinator.interval.chain.region import NEW_OWNER_EVENT, NEW_RULES_EVENT, RegionIntervals
+from coordinator.interval.chain.region.books import STANDING_EVENT
 from coordinator.interval.chain.region.suppliers import suppliers_of
 from coordinator.interval.chain.region_records import NewRules, Position
-from coordinator.interval.statements.schedules import Bill, Metered, Schedule, credit
+from coordinator.interval.statements.schedules import Bill, Metered, Offers, Schedule, credit
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step
 from coordinator.ledger.formats.receipt import Event
@@ -36,6 +37,7 @@ def settled_bills(
     latest: dict[Interval, dict[str, tuple[int, Metered]]] = {}
     # Between a gate and its schedule, the offers still belong to the seller.
     after_gate: Interval | None = None
+    offered: dict[Interval, set[str]] = {}
     for entry in _newest_first(connection):
         if isinstance(entry, Event):
             if entry.kind == NEW_RULES_EVENT:
@@ -44,6 +46,12 @@ def settled_bills(
                 owners.pop(name := entry.payload.decode(), None)
                 if after_gate and bills.positions[after_gate].pop(name, None):
                     bills.sold.add(name)
+            elif entry.kind == STANDING_EVENT:
+                standing = Offers.decode(entry.payload)
+                own = bills.positions.get(standing.interval, {})
+                # A plan may have withdrawn a standing offer before the market cleared.
+                for name in dict(standing.curves).keys() & own.keys() & offered.get(standing.interval, set()):
+                    own[name] = replace(own[name], is_forecast=True)
             continue
         topic = entry.topic
         interval = topic.interval
@@ -60,6 +68,7 @@ def settled_bills(
                 bills.suspended.add(interval)
             after_gate = interval
             positions = bills.positions[interval] = {}
+            offered[interval] = {row.resource for row in schedule.rows}
             metered = latest.pop(interval, {})
             for planned in sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource.encode()):
                 name = planned.resource

@@ -79,8 +79,8 @@ class Row:
     """The cause of an adjustment or of a shared deficit."""
     versions: tuple[Version, ...] = ()
     """The versions of a bill, whose `paid` add up to the row's. Without their blocks, the first has earlier ones."""
-    forecast: bool | None = False
-    """True if the schedule is the chain's forecast, because no offer was made. It is None after `late_limit_s`."""
+    forecast: bool = False
+    """True if the schedule is the chain's forecast, because no offer was made."""
 
 
 def bills(
@@ -157,7 +157,7 @@ def _settled_rows(connection: Connection, view: View, region: str, owner: str, l
         return []
     settled = settled_bills(connection, books, owner, first, count)
     if settled.positions:
-        lacking = "shared charges, contracts, and marks of suspects and forecasts"
+        lacking = "shared charges, contracts and marks of suspects"
         if settled.sold:
             lacking += f", and the bills of {some_of(sorted(settled.sold))} before a sale"
         problem = f"before {utc_text(first.start_s)}, the rows of {region} lack {lacking}"
@@ -168,11 +168,10 @@ def _settled_rows(connection: Connection, view: View, region: str, owner: str, l
         show_diagnostics([codes.BILLS_ERASED(problem, [region])])
     own = {(at, name): one for at, positions in reversed(settled.positions.items()) for name, one in positions.items()}
     earlier = earlier_versions(connection, own)
-    rows = (
+    return [
         _energy_row(region, at, name, [*earlier.get((at, name), ()), one], None, is_suspended=at in settled.suspended)
         for (at, name), one in own.items()
-    )
-    return [replace(row, forecast=None) for row in rows]
+    ]
 
 
 def _before(interval: Interval) -> Interval:

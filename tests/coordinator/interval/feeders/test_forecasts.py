@@ -1,17 +1,22 @@
 """A feeder without a curve stays in its parent's market, and a household without an offer in that of its feeder."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from coordinator.interval.chain.region import OFFERS
+from coordinator.interval.chain.region.books import STANDING_EVENT
 from coordinator.interval.chain.region.feeder_books import feeder_mail
 from coordinator.interval.chain.region.sheet_books import BORDERS_KEY
 from coordinator.interval.statements.letters import Basis
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.sheets import Borders
 from coordinator.interval.statements.topics import ALONE, Step, Topic
+from coordinator.ledger.formats.receipt import Event
 from coordinator.ledger.formats.records import Device
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import Step as OfferStep
+from gridaccord.audit import settled_bills
 from gridaccord.cli.accounts import bills
 from tests.coordinator.extensions.contracts.economy_support import hour
 from tests.coordinator.interval.feeders.chains import Chains
@@ -70,6 +75,20 @@ def test_bills_mark_a_schedule_that_the_owner_has_not_offered(capsys):
     assert {row.resource: row.forecast for row in listed} == {"feeder-village": True, "unit": False}
     bills._show(listed, is_small=True)
     assert "-5.000 forecast" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_a_bill_that_has_left_the_state_keeps_its_mark(monkeypatch, is_withdrawn):
+    books = metered_chains().of("A")
+    rows = (Scheduled("unit", 0, 0),)
+    schedule = Schedule(0, (), rows) if is_withdrawn else Schedule(0, rows)
+    entries = (
+        SimpleNamespace(topic=Topic(hour(2), Step.SCHEDULE, ALONE), message=schedule.encode()),
+        Event(kind=STANDING_EVENT, payload=Offers(hour(2), (("unit", SUN),)).encode()),
+    )
+    monkeypatch.setattr(settled_bills, "_newest_first", lambda connection: entries)
+    settled = settled_bills.settled_bills(None, books, "alice", hour(3), 1)
+    assert settled.positions[hour(2)]["unit"].is_forecast != is_withdrawn
 
 
 def test_an_older_chain_makes_no_forecast():
