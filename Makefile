@@ -95,7 +95,7 @@ lock:
 	sed -i.bak -E '/^ *(-i|--(extra-)?index-url|--find-links|--trusted-host)[ =]/d' *.lock && rm *.lock.bak
 
 clean:
-	rm -rf $(VENV) build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
+	rm -rf $(VENV) build dist *.egg-info .pytest_cache .ruff_cache .import_linter_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # The project itself is editable, so only a change of what it depends on makes the environment anew.
