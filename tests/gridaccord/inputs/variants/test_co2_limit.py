@@ -115,6 +115,30 @@ def test_a_unit_spreads_its_share_over_the_hours_that_need_it(case, keys, hours_
     assert not {"plan-gap", "plan-shortfall", "missing-pickup", "budget-not-kept"} & {*codes_of(result.diagnostics)}
 
 
+@pytest.mark.parametrize(
+    ("size", "hours", "weight"),
+    [(1, (0, 1, 2), 1), (1e-4, (0, 1, 2), 1), (1, (0, 1, 2), 7), (1, (0, 1, 12), 1)],
+    ids=["plain", "a house", "weights", "a gap"],
+)
+def test_a_unit_leaves_room_for_downward_reserve_within_its_share(size, hours, weight):
+    """In two hours, coal has 25 MW above its minimum, and in three it has none. Else oil must run for the reserve."""
+    units = replace(COAL, min_mw=50 * size, max_mw=200 * size), Resource("hydro", "b", 0, 200 * size)
+    grid = replace(GRID, resources=(*units, Resource("oil", "b", 0, 100 * size)))
+    costs = CostRow("coal", (10 * size, 20)), CostRow("hydro", (0, 50)), CostRow("oil", (0, 90))
+    columns = {("demand", "b"): np.full(3, 150.0 * size)} | ({WEIGHT: np.full(3, float(weight))} if weight > 1 else {})
+    reserve = ReserveRow("down", is_down=True, required_mw=20 * size, units=("coal", "oil"))
+    case = replace(
+        Case(grid, costs),
+        series=Series(tuple(f"2030-01-01T{at:02}:00:00+00:00" for at in hours), columns),
+        commitment=Commitment(units=(UnitRules("coal"),), reserves=(reserve,)),
+    )
+    result = ga.Study(case, co2_limit_t=50 * 8760 * size, day_ahead=True).simulate()
+    assert (result.dispatch["coal"] > 0).sum() == 2
+    cost = 150 * 20 + 20 * 90 + 280 * 50 + 2 * 10
+    assert result.totals["production_cost"] == pytest.approx(cost * size * weight, rel=1e-4)
+    assert not {"plan-gap", "plan-shortfall", "budget-not-kept"} & {*codes_of(result.diagnostics)}
+
+
 def test_a_leap_year_has_the_limit_of_a_year():
     assert figures(timed(2, {WEIGHT: 4392}), co2_limit_t=70 * 8784) == [70 * 8784, 3500 * 8784, 50]
 
