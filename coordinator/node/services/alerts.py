@@ -7,6 +7,7 @@ import enum
 import shutil
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from cryptography import x509
@@ -238,12 +239,18 @@ class AlertReporter:
         return self._since_s.get((alert.kind, alert.subject), runtime().time_s())
 
 
+@lru_cache(64)
+def _with_issuer(certificate: bytes, authorities: bytes) -> tuple[x509.Certificate, x509.Certificate]:
+    """Return a certificate and its authority. A node asks at every watch, and each answer costs a signature check."""
+    parsed = x509.load_pem_x509_certificate(certificate)
+    return parsed, issuer_of(parsed, authorities)
+
+
 def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Alert]:
     """Yield alerts if the certificate of the node or of the authority expires soon."""
     request = "run `gridaccord tls request`, and send the file to the certificate authority"
     extend = "ask the holder of its key to run `gridaccord tls extend`; then copy authority.pem to the tls folder"
-    mine = x509.load_pem_x509_certificate(own.certificate)
-    authority = issuer_of(mine, own.authority)
+    mine, authority = _with_issuer(own.certificate, own.authority)
     if is_endorsed(authority):
         extend = "run `gridaccord tls certify HOME FILE` with its new certificate, and send the result to all members"
     elif scope_of(authority):
