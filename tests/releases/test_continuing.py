@@ -10,7 +10,9 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
+from coordinator.escrow.chain.handlers import ESCROW_REGION
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.migration import successor
 from coordinator.node.hosting.writer import Writer
 from coordinator.node.setup.home import Home
 from gridaccord import read_case
@@ -181,7 +183,23 @@ def until(holds, node="alpha"):
         time.sleep(0.5)
 
 
-def test_successors_serve_payments_and_the_market(format_2):
+def with_short_epochs(monkeypatch, blocks):
+    """Spare successors most of the empty blocks of their lift, which takes two epochs."""
+    started = successor._started
+
+    def shortened(content, *rest):
+        if region := content["modules"].get(ESCROW_REGION.name):
+            region["hub_epoch_length"] = blocks
+        return started(content | {"epoch_length": blocks}, *rest)
+
+    monkeypatch.setattr(successor, "_started", shortened)
+
+
+@pytest.mark.heavy(keep=["short epochs"])
+@pytest.mark.parametrize("epoch_blocks", [30, None], ids=["short epochs", "stored epochs"])
+def test_successors_serve_payments_and_the_market(format_2, epoch_blocks, monkeypatch):
+    if epoch_blocks:
+        with_short_epochs(monkeypatch, epoch_blocks)
     equip(format_2 / "consortium")
     before = contents("consortium")
     assert serve(format_2 / "consortium/alpha").wait(60) == 1

@@ -10,6 +10,7 @@ import types
 from collections.abc import Callable
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
+from functools import cache
 from random import Random
 from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 
@@ -68,6 +69,7 @@ TEXTS = (
     "é" * 20,
     "x" * 99,
 )
+hints_of = cache(get_type_hints)
 SIGNERS = ("alice", "bob", "carol", *VALIDATORS)
 MESSAGES: dict[str, type[Message]] = {
     "transfer": pb.Transfer,
@@ -138,7 +140,7 @@ class Maker:
     hashes: tuple[bytes, ...]
 
     def record[R: Record](self, kind: type[R]) -> R:
-        hints = get_type_hints(kind, include_extras=True)
+        hints = hints_of(kind, include_extras=True)
         return kind(*(self.value(hints[field.name]) for field in fields(kind)))  # type: ignore[arg-type]
 
     def value(self, hint: Any) -> Any:
