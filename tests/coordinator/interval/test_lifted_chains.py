@@ -148,6 +148,7 @@ def test_the_energy_of_the_interval_is_billed_and_settled(tmp_path, version, blo
     assert (valley.paid_eur(1, "hydro"), valley.paid_eur(1, "square"), valley.open_eur) == (20, -20, {})
 
 
+@pytest.mark.heavy(keep=["hub-8", "group 1.1-1"])
 @pytest.mark.parametrize(("hub", "step"), [("group 1.1", Step.GATE), (TOP, Step.DECISION), ("group 1.1", Step.VOTE)])
 def test_a_tree_ends_the_interval_on_all_levels(monkeypatch, hub, step):
     monkeypatch.setattr(support, "IntervalChain", lambda **keys: IntervalChain(**keys, version=6))

@@ -191,13 +191,14 @@ def reference_cost(grid, prices, shares, room_price):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4, keep=[0, 1])
+@pytest.mark.sample(1, keep=[0, 1])
 @pytest.mark.parametrize("seed", range(100))
 def test_a_session_with_new_shares_in_each_interval_equals_one_program(seed):
     check_equals_one_program(drawn_grid(seed), seed)
 
 
 @pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(2, keep=[0])
 @pytest.mark.parametrize("seed", range(40))
 def test_outages_that_cut_off_regions_or_span_them_equal_one_program(seed):

@@ -156,6 +156,7 @@ def test_a_start_searches_the_index_for_damage_once(tmp_path, monkeypatch):
     assert searched == ["index.sqlite"]
 
 
+@pytest.mark.heavy
 def test_peers_with_snapshots_do_not_slow_a_node_that_fetches_all_blocks(tmp_path):
     with running(tmp_path, pace={"delay_ms": 1000, "heartbeat_ms": 50}, epoch_length=50) as cluster:
         asyncio.run(cluster.wait_until(lambda status: status.height > 150, ORGANIZATIONS))
@@ -181,6 +182,7 @@ def leave_delta_behind(cluster):
     skip_days(2)
 
 
+@pytest.mark.heavy
 def test_a_node_that_no_peer_can_give_blocks_keeps_its_old_ones_and_votes_again(tmp_path):
     with running(tmp_path, *PEERS, organizations=[*ORGANIZATIONS, "epsilon"]) as cluster:
         cluster.kill("delta")
@@ -268,6 +270,7 @@ def crash_images(monkeypatch, chain_folder, images):
         yield
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.parametrize("work", ["pruning", "joining"])

@@ -97,6 +97,7 @@ async def correct_old_readings(ring):
         assert paid_micro == pytest.approx([kwh_micro, -kwh_micro], abs=5)
 
 
+@pytest.mark.heavy
 def test_a_late_correction_at_a_tie_line_changes_the_payment(tmp_path, monkeypatch):
     witnessed = set()
     on_ties = Witness.on_ties

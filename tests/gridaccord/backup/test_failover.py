@@ -281,6 +281,7 @@ def fail_over(hosts, members, seed):
         succeed("audit", ledger, "--quiet")
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[1])
 @pytest.mark.parametrize("seed", range(20))
 def test_the_mirror_takes_over_on_the_simulated_clock(seed, tmp_path, monkeypatch):

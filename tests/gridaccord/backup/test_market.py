@@ -107,6 +107,7 @@ def test_trade_goes_on_and_no_debt_is_lost_although_the_hub_has_lost_its_disk(tm
         assert hub.position(region, "EUR") / MICRO == sign * (5 * 30 + 2 * 20), "two more intervals are coupled"
 
 
+@pytest.mark.heavy
 @simulated()
 def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
     """The east pays a fee of 3 EUR to the west for each interval, and loses two of these."""

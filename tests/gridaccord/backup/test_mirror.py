@@ -234,6 +234,7 @@ def test_a_promotion_names_everybody_who_still_accepts_the_old_machine(city):
     assert "name the old machine; write new ones with `gridaccord party card`" in promoted.out
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_a_new_validator_key_waits_for_the_authority_of_the_company(city):
     company = Company()

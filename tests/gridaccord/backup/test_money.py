@@ -205,6 +205,7 @@ def test_regions_alert_if_the_hub_has_dropped_a_settlement(tmp_path):
     assert pair.logged_differences("bob") == [("settlements", 300 * EUR, "north")]
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[13])
 @pytest.mark.parametrize("seed", range(20))
 def test_at_rest_the_regions_hold_what_was_paid_in_and_agree_with_the_hub(tmp_path, seed):

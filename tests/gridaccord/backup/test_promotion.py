@@ -288,6 +288,7 @@ def test_a_promotion_tells_the_members_that_the_mirror_has_missed(simulation):
     assert {peer["name"] for peer in peers if peer["connected"]} == {"alpha", "gamma"}
 
 
+@pytest.mark.heavy
 def test_the_gateway_of_the_old_machine_leaves_the_plant(city):  # noqa: F811
     sleep_until(0, 10)
     assert gas_mw()[-1] == 60

@@ -240,6 +240,7 @@ def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     assert not any("peer fault" in cluster.log(name) for name in ORGANIZATIONS)
 
 
+@pytest.mark.heavy
 def test_a_run_goes_on_after_the_loss_of_two_disks(tmp_path, monkeypatch):
     save = RunFolder.save_interval
 

@@ -273,6 +273,7 @@ def test_the_meter_at_a_head_sees_a_device_that_disobeys(tmp_path, monkeypatch):
         assert heads(run, "metered_mwh")[feeder][1] == pytest.approx(heads(run, "instructed_mw")[feeder][1] - 0.3)
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_a_battery_bears_the_uplift_for_its_charging_as_in_memory(tmp_path):
     market = town_with_battery().with_keys(cluster=SIMULATED, devices={"flexible_share": 0})

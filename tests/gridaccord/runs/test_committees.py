@@ -205,6 +205,7 @@ class TestRun:
         assert min(row["latency_s"] for row in latencies) == pytest.approx(3 * 0.02, abs=0.005), "three delays"
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_a_member_of_a_tree_checks_its_own_hubs_and_names_the_others(tmp_path, monkeypatch):
     # Open files are scarce in a large tree, whose nodes therefore keep no write-ahead logs.
@@ -254,6 +255,7 @@ def test_regions_refuse_a_decision_that_moves_money(tmp_path, monkeypatch, group
     assert not [*dispute_alerts(west / "chains/hub")]
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_a_run_waits_for_the_last_transactions_of_a_slow_region(tmp_path):
     delay = {"kind": "delay", "interval": 0, "intervals": 2, "organizations": WEST, "delay_ms": 400}

@@ -85,6 +85,7 @@ def test_a_run_has_the_result_of_one_hub_and_a_feeder_can_lose_a_line(tmp_path, 
     assert "feeder-offers-disclosed" not in [diagnostic.code for diagnostic in run.diagnostics]
 
 
+@pytest.mark.heavy
 def test_with_losses_a_run_equals_its_study_and_one_hub(tmp_path):
     market = ring(losses=True)
     branches = market.tables["branches"]

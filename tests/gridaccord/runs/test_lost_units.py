@@ -328,6 +328,7 @@ def with_less_gas(gas_mw):
     }
 
 
+@pytest.mark.heavy(keep=["20-100-0.6"])
 @pytest.mark.parametrize(("gas_mw", "coal_mw", "hydro_part"), [(0, 60, 1), (20, 100, 0.6)])
 def test_the_failure_of_a_responder_brings_new_shares(tmp_path, gas_mw, coal_mw, hydro_part):
     """A day ahead, only gas replaces coal. The new plan gives hydro the 60 MW that the line can still carry."""

@@ -95,6 +95,7 @@ def test_a_run_waits_for_no_empty_block_even_if_its_contracts_need_several_block
     assert result.tables["contracts"].num_rows == len(contracts)
 
 
+@pytest.mark.heavy(keep=["late1"])
 @pytest.mark.parametrize("late", [("alpha", "bravo"), ("charlie", "delta")])
 def test_nodes_that_start_late_wait_for_no_timeout(late, tmp_path, monkeypatch):
     usual = RunningNode.serve
@@ -160,6 +161,7 @@ def test_a_lost_feeder_stays_out_of_a_resumed_run(simulated, tmp_path, monkeypat
     assert raised("feeder-left-out", result.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_lost_validator_delays_a_run_only_once_even_over_several_epochs(tmp_path, monkeypatch):
     lose(monkeypatch, "delta", "south", "_submit_offers")
     result = ga.run(scenario_file(tmp_path, intervals=4, pace={}, epoch_length=20), tmp_path / "run", in_process=True)

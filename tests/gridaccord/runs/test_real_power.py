@@ -54,6 +54,7 @@ def codes(result):
     return {one.code for one in result.diagnostics}
 
 
+@pytest.mark.heavy(keep=["no room"])
 @pytest.mark.parametrize(
     ("fault", "changed_mwh"),
     [
@@ -84,6 +85,7 @@ def test_the_meters_of_a_loop_show_the_real_flows(tmp_path):
     assert not result.tables["misfits"].num_rows
 
 
+@pytest.mark.heavy(keep=["groups"])
 @pytest.mark.parametrize("keys", [{}, TIE_METERS, GROUPS], ids=["plain", "ties", "groups"])
 def test_a_silent_importer_gets_its_energy_from_a_plant(keys, tmp_path):
     result = run(country(SILENT_C, market={"fallback": "zero_exchange"}, **keys), tmp_path)
@@ -99,6 +101,7 @@ def test_a_run_whose_energy_does_not_add_up_fails_its_verification(tmp_path, mon
     assert result.verification.check("metered_balance").worst == pytest.approx(50e6, abs=200)
 
 
+@pytest.mark.heavy
 def test_each_island_balances_by_itself_and_is_verified_by_itself(tmp_path, monkeypatch):
     islanded = {"kind": "islanded", "interval": 1, "region": "A"}
     market = country(islanded, deviation("unit-gas", -4))
@@ -111,6 +114,7 @@ def test_each_island_balances_by_itself_and_is_verified_by_itself(tmp_path, monk
     assert [failure.element for failure in failures] == ["grid of bus a", "grid of bus b"]
 
 
+@pytest.mark.heavy(keep=["link"])
 @pytest.mark.parametrize("border", ["line", "metered line", "link"])
 def test_a_region_pays_its_neighbours_for_a_deviation(border, tmp_path):
     """All prices are 30. C pays for 8 MWh more, of which A has supplied 5, and B 3."""
@@ -179,6 +183,7 @@ def test_the_heads_of_feeders_show_a_deviation_in_a_street(tmp_path):
     assert metered_mwh(result).expected["unit-oil"] == pytest.approx(result.dispatch["oil"].iloc[1] + 0.1, abs=2e-4)
 
 
+@pytest.mark.heavy(keep=["day_ahead"])
 @pytest.mark.parametrize("keys", [{"commitment": True}, {"day_ahead": True}], ids=["commitment", "day_ahead"])
 def test_a_planned_unit_can_fail_after_the_gate(keys, tmp_path):
     result = run(country(deviation("unit-coal", -15), **keys), tmp_path)
@@ -203,6 +208,7 @@ def test_a_resumed_run_has_the_same_real_energy(tmp_path):
     assert [metered_mwh(result, hour).expected["load-b"] for hour in range(4)] == pytest.approx([-60, -85, -75, -95])
 
 
+@pytest.mark.heavy(keep=["5000"])
 @pytest.mark.parametrize("far_price", [60, 5000])
 def test_a_deviation_has_the_price_of_the_near_side_of_a_region_with_a_full_line(tmp_path, far_price):
     """B's own line is full, with 20 on A's side. A's load takes 10 MWh more, which B supplies at 20."""

@@ -8,6 +8,7 @@ from tests.gridaccord.runs.test_silent_regions import run
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy(keep=["many"])
 @pytest.mark.parametrize("seats", [{"organizations": 1}, {"organizations": 13, "committee": 4}], ids=["one", "many"])
 def test_a_run_with_losses_agrees_in_one_round_on_the_optimum(tmp_path, seats):
     """The tie-line ab is full in the second hour, and the price rises beyond the first window."""

@@ -81,6 +81,7 @@ def test_the_plant_goes_on_supplying_a_silent_importer(tmp_path):
     assert result.totals["total_cost_eur"] == pytest.approx(5400)
 
 
+@pytest.mark.heavy(keep=["50-6000"])
 @pytest.mark.parametrize(("line_mw", "paid_eur"), [(5, 600_000), (50, 6000)])
 def test_silence_suspends_a_shortage_only_if_the_silent_lines_could_cover_it(tmp_path, line_mw, paid_eur):
     """A and B lack 40 MW. A suspension has the first price of 100, because all earlier prices were of scarcity."""
@@ -91,6 +92,7 @@ def test_silence_suspends_a_shortage_only_if_the_silent_lines_could_cover_it(tmp
     assert any("too little capacity" in str(one) for one in result.diagnostics if one.code == "shed-demand")
 
 
+@pytest.mark.heavy(keep=["areas1-lines_mw1-6.38"])
 @pytest.mark.parametrize(
     ("areas", "lines_mw", "lost_mwh"),
     [
@@ -107,6 +109,7 @@ def test_a_silent_region_buys_the_losses_of_its_tie_lines_and_of_transit(tmp_pat
     assert "unbought-losses" not in {one.code for one in result.diagnostics}
 
 
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("has_losses", [False, True])
 def test_a_silent_region_keeps_its_day_ahead_schedule_from_the_first_interval_on(tmp_path, has_losses):
     """C has two buses in a ring. Its own plant is dear, so it imports all that it needs."""
@@ -151,6 +154,7 @@ def test_groups_exchange_nothing_with_a_silent_region_by_default(tmp_path):
     assert billed(result, "scheduled_mwh", "unit-oil") == pytest.approx([0, 50])
 
 
+@pytest.mark.heavy(keep=["55"])
 @pytest.mark.parametrize("later_mw", [45, 55])
 def test_a_silent_exporter_keeps_its_export_although_its_buyers_cannot_follow(tmp_path, later_mw):
     """B and C have no plant, so they can neither take more nor less than their demand."""

@@ -176,6 +176,7 @@ def test_a_community_joins_trades_falls_silent_and_leaves(tmp_path):
     assert story.claim() == 0
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_region_keeps_room_for_the_loss_in_a_community_that_joins(tmp_path):
     """The village exports 1.8 MW. Gas keeps room for its chp, so it makes 13.5 - 0.6 MW, and oil the missing 0.2."""

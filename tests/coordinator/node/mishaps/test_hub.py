@@ -47,6 +47,7 @@ def check_paid(union, amount_eur):
     assert union.balance_eur("alpha", "alpha", "coast") == amount_eur
 
 
+@pytest.mark.heavy(keep=["0-chain_keys0"])
 @pytest.mark.parametrize(("idle_s", "chain_keys"), [(0, {}), (400, {"epoch_length": 10})])
 def test_the_hub_gets_its_blocks_back_and_the_debt_stays(tmp_path, idle_s, chain_keys):
     with union_in(tmp_path) as union:
@@ -78,6 +79,7 @@ def test_the_hub_takes_no_forged_block_and_names_who_has_not_sent_the_true_ones(
         check_paid(union, 7000)
 
 
+@pytest.mark.heavy(keep=["5"])
 @pytest.mark.parametrize("idle_s", [5, 600])
 def test_regions_alert_if_the_hub_goes_on_without_them_and_follow_its_second_recovery(tmp_path, idle_s):
     with union_in(tmp_path) as union:

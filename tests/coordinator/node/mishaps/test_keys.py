@@ -142,6 +142,7 @@ def test_100_payments_that_start_at_once_all_succeed(union):
     assert union.balance_eur("beta") == 101
 
 
+@pytest.mark.heavy
 def test_100_payments_between_regions_that_start_at_once_all_succeed(union):
     union.found(hub=["beta"])
     payment = Payment("beta", "valley", "coast", "alpha", "EUR", EUR)

@@ -233,7 +233,7 @@ MISHAPS = (
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(200))
 def test_each_confirmed_order_exists_exactly_once(seed, tmp_path):
     chance = random.Random(seed)

@@ -35,6 +35,7 @@ def test_market_traffic_has_all_that_a_gateway_sends_and_nothing_that_needs_appr
     assert {TRANSACTIONS[kind] for kind in MARKET_TRAFFIC} == {Approval.NEVER}
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_regions_trade_and_bill_while_the_mirror_is_off(city):  # noqa: F811
     time.sleep(7)

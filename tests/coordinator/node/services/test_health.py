@@ -110,6 +110,7 @@ def until(condition):
 
 
 @pytest.mark.slow
+@pytest.mark.heavy(keep=["4-True"])
 @pytest.mark.parametrize(("count", "goes_on"), [(3, False), (4, True)])
 @simulated()
 def test_neighbours_name_a_validator_whose_writes_hang(tmp_path, monkeypatch, count, goes_on):

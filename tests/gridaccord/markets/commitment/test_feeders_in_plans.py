@@ -117,6 +117,7 @@ def figures_by_region(result):
 
 
 @pytest.mark.slow
+@pytest.mark.heavy(keep=["0"])
 @pytest.mark.parametrize("lane_mw", [3, 0])
 def test_all_consumers_of_a_run_share_the_start_of_a_unit_in_a_feeder(tmp_path, lane_mw):
     """The engine gives 9 MW at its own price of 40, so its start of 100 is uplift."""

@@ -128,6 +128,7 @@ def test_a_store_that_fills_a_line_sets_the_price_by_the_next_day(key):
     assert_law(FULL_LINE_BEFORE_MIDNIGHT, stages)
 
 
+@pytest.mark.heavy
 def test_three_days_with_a_store_a_ramp_and_losses_equal_one_program():
     (stage,) = simulated_stages(THREE_DAYS, "commitment")
     assert_law(THREE_DAYS, [stage])

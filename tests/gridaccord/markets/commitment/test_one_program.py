@@ -31,6 +31,7 @@ def test_both_stages_of_a_study_equal_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[1, 17])
 @pytest.mark.parametrize("seed", range(20))
 def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
@@ -61,6 +62,7 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2081, 2092, 2101, 2122])
 @pytest.mark.parametrize("seed", range(2000, 2200))
 def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
@@ -69,6 +71,7 @@ def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2200, 2230))
 def test_three_regions_survive_lost_units_and_links_on_chains(seed, tmp_path):
@@ -78,6 +81,7 @@ def test_three_regions_survive_lost_units_and_links_on_chains(seed, tmp_path):
     assert_law(market, stages_on_chains(market, tmp_path / "run", key), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_losses_alone_start_no_unit_beside_the_plan():
     """Gas would save money in the first hour, but its minimum time would then leave a surplus."""
@@ -108,6 +112,7 @@ def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[1055, 1062, 1066, 1070])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
@@ -120,6 +125,7 @@ def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
         assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[2327, 2328, 2341, 2343, 2352])
 @pytest.mark.parametrize("seed", range(2300, 2380))
 def test_the_plan_of_a_consortium_keeps_room_as_one_program_does(seed, monkeypatch):
@@ -138,6 +144,7 @@ def test_a_consortium_stores_energy_for_the_losses_and_prices_of_the_next_day(se
     assert_law_for_rehearsed_losses(market, simulated_stages(market, "day_ahead"))
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[1108, 1111])
 @pytest.mark.parametrize("seed", range(1100, 1130))
 def test_a_bidding_feeder_is_in_the_one_program_of_a_run(seed, tmp_path):

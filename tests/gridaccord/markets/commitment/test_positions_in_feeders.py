@@ -114,7 +114,7 @@ def with_stores():
     return bidding(feeder_day(1, intervals=6)).with_tables(**reserves)
 
 
-@pytest.mark.heavy(keep=["losses"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("market", [with_losses, with_stores], ids=["losses", "stores"])
 def test_a_run_with_a_wrong_forecast_has_the_figures_of_its_study(market, tmp_path):
     run_like_study(market().with_keys(forecast_errors={"demand": 0.05}), tmp_path)

@@ -55,6 +55,7 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[0])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_run_agrees(seed, tmp_path):

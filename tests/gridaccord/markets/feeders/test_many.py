@@ -168,6 +168,7 @@ def test_the_price_after_midnight_pays_for_the_energy_that_was_stored_before(lan
     assert result.prices["town"].tolist() == pytest.approx([40, 40, 40 / 0.81], abs=0.01)
 
 
+@pytest.mark.heavy(keep=["parts"])
 @pytest.mark.parametrize("keys", [{}, {"part_days": 2}], ids=["whole", "parts"])
 def test_the_stated_error_covers_a_start_that_energy_from_an_earlier_day_could_save(lane, keys):
     """Coal lacks 0.16 MW in the fourth interval. It has room only in the first, whose plan does not see that far."""
@@ -220,6 +221,7 @@ def test_ten_feeders_save_a_start(lane, losses, monkeypatch):
     assert batteries(answered.dispatch).iloc[-1].sum() >= 0.16 - 1e-4
 
 
+@pytest.mark.heavy(keep=["100.6-30"])
 @pytest.mark.parametrize(("peak_mw", "gas_mw"), [(100.35, 0), (100.6, 30)])
 def test_the_answers_correct_a_sketch_that_lacks_the_voltage_limit(lane, peak_mw, gas_mw, monkeypatch):
     """The sketch exports 0.74 MW in the last hour, but the voltages let only 0.4 MW out."""
@@ -240,6 +242,7 @@ def recorded(monkeypatch, kind, method):
     return called
 
 
+@pytest.mark.heavy(keep=["0.25-100.25-2"])
 @pytest.mark.parametrize(("efficiency", "peak_mw", "search_count"), [(0.81, 100.6, 1), (0.25, 100.25, 2)])
 def test_a_sketch_knows_the_limit_of_export_and_learns_that_of_import(
     lane, efficiency, peak_mw, search_count, monkeypatch
@@ -272,6 +275,7 @@ def test_an_answer_does_not_depend_on_the_earlier_prices(lane, losses, monkeypat
         assert later == pytest.approx(first, abs=0.005)
 
 
+@pytest.mark.heavy(keep=["committed"])
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}], ids=["plain", "committed"])
 def test_a_battery_above_the_feeders_answers_too(lane, keys, monkeypatch):
     """Coal lacks 5.16 MW in the last hour. The lanes give 0.3 MW, and the town's battery sets the price: 40 / 0.8."""

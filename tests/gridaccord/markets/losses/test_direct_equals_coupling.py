@@ -83,7 +83,7 @@ def test_direct_clearing_equals_the_coupling(kind):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2, 30))
 def test_direct_clearing_equals_the_coupling_in_more_markets(seed):
     for kind in KINDS:

@@ -84,6 +84,7 @@ def test_a_true_surplus_of_a_hundred_watts_is_refused(options):
         ga.Study(island(100, 0.97, demand_share=1 - 1e-6)).simulate(**options)
 
 
+@pytest.mark.heavy(keep=["100-0.97"])
 @pytest.mark.parametrize(("flow_mw", "efficiency"), [(100, 0.97), (100, 1), (12_000, 0.3)])
 def test_chains_verify_a_fixed_flow(flow_mw, efficiency, tmp_path):
     result = run(island(flow_mw, efficiency), tmp_path)

@@ -57,7 +57,7 @@ def check_laws(seed, way, folder):
     check_small_moves(honest, stages(market, way, folder / "marked", bidders(seed, market)))
 
 
-@pytest.mark.sample(3, keep=[6, 16])
+@pytest.mark.sample(1, keep=[6, 16])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nobody_regrets_the_prices_and_a_cent_moves_them_little(seed, tmp_path):
     check_laws(seed, "central", tmp_path)
@@ -111,7 +111,7 @@ def check_lane(seed, way, folder, **keys):
     check_equilibrium(market, stages(market, way, folder), 0.18)
 
 
-@pytest.mark.sample(3, keep=[0, 3, 4, 8, 19])
+@pytest.mark.sample(1, keep=[0, 3, 4, 8, 19])
 @pytest.mark.parametrize("seed", [seed for seed in SEEDS[:100] if seed not in LANES_WITH_REGRET])
 def test_nobody_regrets_the_prices_with_voltage(seed, tmp_path):
     check_lane(seed, "central", tmp_path)

@@ -83,6 +83,7 @@ def test_a_plan_starts_a_unit_for_the_room(study, stages):
     assert_secured(study(tables, "unit-engine", **stages).simulate(), [310], [50])
 
 
+@pytest.mark.heavy(keep=["{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
     keys = {"organizations": 1, "devices": {"meters": 6, "flexible_share": 0}}
@@ -92,6 +93,9 @@ def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
     assert {*pd.read_parquet(run.folder / "tables/flows.parquet").branch} == {"line", "cable"}
 
 
+@pytest.mark.heavy(
+    keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False", "{'day_ahead': True}-True"]
+)
 @pytest.mark.parametrize("on_chains", [False, True])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 def test_a_feeder_keeps_its_own_cable_within_its_rating(study, tmp_path, stages, on_chains):
@@ -183,6 +187,9 @@ SPUR = LANE | {
 """The engine hangs on a spur. Without that, the cable would carry 60 MW. It bears 50, so the diesel makes 10 MW."""
 
 
+@pytest.mark.heavy(
+    keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False", "{'day_ahead': True}-True"]
+)
 @pytest.mark.parametrize(
     ("stages", "on_chains"), [*((stages, False) for stages in STAGES), (STAGES[0], True), (STAGES[2], True)], ids=str
 )

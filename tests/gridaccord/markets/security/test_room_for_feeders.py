@@ -46,6 +46,7 @@ FORECAST_ERRORS = LANE | {
 """Room is free a day ahead in the first hour, and costs 30 in the others. The engine misses each forecast by 20 MW."""
 
 
+@pytest.mark.heavy
 def test_the_sold_room_is_that_for_the_loss_of_the_plan(tmp_path):
     """In the first hour, hydro has sold 300 MW, and room for 20. Later it has sold all its 450 MW, as power or room."""
     result = on_both(tmp_path, FORECAST_ERRORS, day_ahead=True)

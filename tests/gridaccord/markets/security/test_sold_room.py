@@ -137,6 +137,7 @@ def test_a_region_that_has_planned_alone_has_sold_the_room_for_its_whole_loss(tm
     assert paid_for_room(run) == pytest.approx(2 * 30 * 450, abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_region_that_has_planned_alone_has_sold_no_room_for_others(tmp_path, monkeypatch):
     """Hydro has sold 250 MW. Half of peat's 240 MW then gives its room a price, and none of that room is sold."""
     units = [*HILLS, "coal,north,0,200,0"]

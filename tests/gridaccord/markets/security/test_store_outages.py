@@ -63,6 +63,7 @@ def test_units_includes_the_stores_that_inject(tmp_path):
     assert result.security.intervals.secured.tolist() == [1, 1]
 
 
+@pytest.mark.heavy(keep=["lane-{'day_ahead': True}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 @pytest.mark.parametrize("bus", ["south", "lane"])
 def test_chains_secure_a_lost_battery(tmp_path, bus, stages):

@@ -65,6 +65,7 @@ def test_a_lake_shaves_the_peaks_of_a_long_study_to_one_price(part_days):
     assert result.cost_errors["stores"] == 0
 
 
+@pytest.mark.heavy
 def test_a_plan_in_windows_states_its_error(monkeypatch, tmp_path):
     market, prices = town_with_a_lake(96)
     lowest_cost = market.study().simulate().totals["production_cost"]
@@ -109,6 +110,7 @@ def test_the_parts_of_a_cycle_state_the_error_of_the_whole():
     assert in_parts == pytest.approx(whole, abs=1e-6)
 
 
+@pytest.mark.heavy
 def test_stores_invent_no_congestion():
     network = seasonal_network(1, days=42, step_h=12)
     prices = solved_by_pypsa(network).buses_t.marginal_price.filter(regex=r"\d$")
@@ -122,6 +124,7 @@ def test_the_wish_for_full_stores_is_no_congestion(coupled):
     assert store_market(5).study().simulate(coupled=coupled).totals["congested_hours"] == 1
 
 
+@pytest.mark.heavy(keep=["True-28"])
 @pytest.mark.parametrize(("has_budget", "part_days"), [(False, None), (False, 7), (True, None), (True, 28)])
 def test_one_program_gives_the_cycles_the_dispatch_and_the_prices(has_budget, part_days, monkeypatch):
     network = seasonal_network(1, days=28, step_h=12, buses=2)

@@ -29,6 +29,7 @@ def test_a_load_without_reactive_power_has_the_price_of_its_bus(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.heavy(keep=["bids"])
 @pytest.mark.parametrize("keys", [{}, {"day_ahead": True}, {"bid_in_parent": ["lane"]}], ids=["hub", "ahead", "bids"])
 def test_a_run_has_both_prices_under_the_names_of_the_real_buses(tmp_path, keys):
     market = lane(tmp_path, 1, 0.97).with_keys(**keys)
@@ -58,6 +59,7 @@ ON_OLD_TERMS = {
 
 
 @pytest.mark.slow
+@pytest.mark.heavy(keep=["curve"])
 @pytest.mark.parametrize("keys", ON_OLD_TERMS.values(), ids=ON_OLD_TERMS)
 def test_chains_add_the_site_that_their_terms_lack(monkeypatch, tmp_path, keys):
     """The terms of release 0.10.0 have no load sites. The load also follows the voltage, and its bus has a shunt."""

@@ -124,6 +124,7 @@ def assert_ledgers_verify(live):
         assert json.loads(reported.out)["failures"] == []
 
 
+@pytest.mark.heavy
 def test_the_plant_of_a_feeder_keeps_its_minimum_and_its_time_as_in_one_market(tmp_path):
     with village(tmp_path, county()) as live:
         town, own = plan_all(live, is_priced=False)
@@ -168,6 +169,7 @@ def test_a_feeder_sells_energy_and_reserve_at_the_prices_of_one_market(tmp_path)
         assert not live.alerts()
 
 
+@pytest.mark.heavy
 def test_a_sale_with_losses_passes_the_checks_of_both_chains(tmp_path):
     with village(tmp_path, county(resistance_pu=0.01) | RESERVE, CELL, losses=True) as live:
         _, own = plan_all(live)
@@ -178,6 +180,7 @@ def test_a_sale_with_losses_passes_the_checks_of_both_chains(tmp_path):
     assert_ledgers_verify(live)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("has_plant", [True, False])
 def test_the_houses_of_a_feeder_pay_the_day_ahead_price_and_their_reserve(tmp_path, has_plant):
     """The day has expected a price of 90 or more in the third hour. The town then needs less, and hydro sets 50."""
@@ -266,6 +269,7 @@ NO_RULES = {
 FAILED = {"unit-chp": Curve(0, ())}
 
 
+@pytest.mark.heavy
 def test_on_a_sold_day_the_town_replaces_the_plant_of_a_feeder_until_it_is_back(tmp_path):
     with village(tmp_path, county() | PEAK) as live:
         own = sold_by_gateways(live)
@@ -281,6 +285,7 @@ def test_on_a_sold_day_the_town_replaces_the_plant_of_a_feeder_until_it_is_back(
         assert not live.alerts()
 
 
+@pytest.mark.heavy
 def test_on_a_sold_day_a_feeder_starts_its_own_unit_if_that_is_cheaper_and_pays_its_start(tmp_path):
     with village(tmp_path, county() | PEAK | DIESEL) as live:
         sold_by_gateways(live)
@@ -395,6 +400,7 @@ def test_neither_operator_can_change_the_models_of_an_owner(tmp_path):
         assert refusal("town", PLAN, replace(town.planned, feeders=("village", "hamlet"))) == "bad_plan"
 
 
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("is_priced", [False, True])
 def test_the_parent_pays_what_the_feeder_pays_its_plant(tmp_path, is_priced):
     with village(tmp_path, county()) as live:

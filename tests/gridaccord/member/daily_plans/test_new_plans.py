@@ -48,6 +48,7 @@ def instructions(live):
         return DayAhead.of(view).instructions(hours(0, 4))
 
 
+@pytest.mark.heavy
 def test_a_released_unit_lets_another_region_start_one_and_both_parts_of_the_day_verify(tmp_path):
     with pilot(tmp_path, CALM | PLANNED_HYDRO, is_shared=True) as live:
         with_plans(live, is_priced=False)
@@ -106,6 +107,7 @@ def test_a_day_without_prices_stays_whole_if_a_partner_is_absent(tmp_path):
         assert live.plan_at("upland", 1).day == hours(0, 4)
 
 
+@pytest.mark.heavy
 def test_the_next_day_is_planned_anew_from_the_end_of_the_new_plan(tmp_path):
     with pilot(tmp_path, CALM) as live:
         with_plans(live, is_priced=False)

@@ -140,6 +140,7 @@ def test_a_gateway_needs_only_its_key_and_the_genesis_files_and_corrects_no_bill
     assert any("the gateway of chain city has been stopped" in text for text in alerts("beta"))
 
 
+@pytest.mark.heavy
 def test_a_gateway_starts_without_its_node_once_it_has_run(city):
     gateway = start_gateway()
     sleep_until(0, 5)
@@ -159,6 +160,7 @@ def test_a_gateway_starts_without_its_node_once_it_has_run(city):
     assert "cut off" not in Path("beta.log").read_text()
 
 
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("is_stalled", [False, True])
 def test_a_gateway_leaves_an_old_machine_that_still_answers(city, is_stalled, monkeypatch):
     """The old machine does not know its mirror. On a chain with other validators, it would get no further block."""
@@ -196,6 +198,7 @@ def test_a_gateway_leaves_an_old_machine_that_still_answers(city, is_stalled, mo
     assert city.programs["beta"].poll() is None
 
 
+@pytest.mark.heavy
 def test_the_node_gives_the_readings_that_show_a_standstill_and_a_rollover(city):
     settings = yaml.safe_load(Path(FILE).read_text())
     settings["devices"]["load-centre"]["meters"]["withdrawn"] = {"csv": {"file": "own.csv"}, "rollover_wh": 10**8}

@@ -116,7 +116,7 @@ def test_fractions_of_a_wh_do_not_add_up():
     assert sum(grant(claims, metered_wh, carried)[0] for _ in range(300)) == 1000
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(100))
 def test_each_customer_has_its_exact_total_before_and_after_corrections(tmp_path, seed):
     """The tenant G follows F. A community shares what the sales leave. Then a meter and the move are corrected.

@@ -49,6 +49,7 @@ def test_a_textbook_case_has_its_published_optimum(book, as_modules, published):
     assert not sizing.diagnostics
 
 
+@pytest.mark.heavy
 def test_garver_with_outages_has_the_optimum_of_a_program_with_all_of_them():
     sizing = study_of(GARVER, security="n-1").size()
     assert sizing.total_cost / MILLION == pytest.approx(least_cost(GARVER, is_secure=True)) == pytest.approx(180)

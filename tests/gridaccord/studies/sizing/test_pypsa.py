@@ -68,6 +68,7 @@ def random_network(seed):
     return network
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[0, 15])
 @pytest.mark.parametrize("seed", range(30))
 def test_the_least_cost_is_that_of_pypsa(seed):
@@ -77,6 +78,7 @@ def test_the_least_cost_is_that_of_pypsa(seed):
     assert sizing.gap <= 1e-6
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(8))
 def test_ramps_cost_what_they_cost_in_pypsa(seed):
