@@ -44,6 +44,7 @@ def test_heavy_family(seed): pass
 BEYOND_CI = {
     "several hosts": """
         actors/cluster/test_confinement benchmarks/test_lost_hosts coordinator/node/setup/test_founding_hosts
+        gridaccord/backup/test_failover
     """,
     "nodes of older releases": "releases/test_live_upgrade releases/test_new_terms",
     "real nodes": """

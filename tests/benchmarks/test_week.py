@@ -62,6 +62,7 @@ def test_the_ends_of_the_full_line_share_its_rent(calm):
     assert [books.neutral_eur for books in calm.books.values()] == pytest.approx([0, half_eur, half_eur], abs=0.1)
 
 
+@pytest.mark.heavy
 def test_money_at_the_wrong_owner_of_one_region_fails(bad):
     coast = bad.books["coast"]
     incomes_eur = {"coast": coast.incomes_eur["coast"] + 2, "exchange": coast.incomes_eur["exchange"] - 2}
@@ -77,6 +78,7 @@ def test_deviations_are_paid_without_an_alert(tmp_path):
     assert max(abs(line.energy_wh - 6 * line.scheduled_w) for line in outcome.books["upland"].lines) > 100_000
 
 
+@pytest.mark.heavy
 def test_unattended_days_with_every_mishap_have_fair_bills(bad):
     assert not faults(bad, *WITHOUT_STUDY)
     assert all(books.uncoupled_s for books in bad.books.values())

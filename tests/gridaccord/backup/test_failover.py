@@ -298,7 +298,7 @@ def test_the_mirror_takes_over_on_the_simulated_clock(seed, tmp_path, monkeypatc
 @needs("unshare", "ip", "pgrep")
 @pytest.mark.heavy
 @pytest.mark.sample(1, keep=[0])
-@pytest.mark.processes(ci="hosts")
+@pytest.mark.processes
 @pytest.mark.parametrize("seed", range(20))
 def test_the_mirror_takes_over_on_test_hosts(seed, cluster, tmp_path, monkeypatch):  # noqa: F811
     monkeypatch.chdir(tmp_path)

@@ -176,6 +176,7 @@ def test_the_check_of_seams_finds_each_break(divided, changed, problem):
     assert any(failure.problem.startswith(problem) for failure in failures)
 
 
+@pytest.mark.heavy
 @pytest.mark.slow
 def test_a_part_runs_again_if_the_study_has_missed_its_first_levels(scenario, divided, copy, monkeypatch):
     def wrong_study(planned, numbers):
