@@ -3,6 +3,7 @@
 import pandas as pd
 import pytest
 
+import gridaccord as ga
 from coordinator.ledger.machine.versions import Rule
 from tests.gridaccord.markets.feeders.test_stores import with_losses
 from tests.gridaccord.markets.prices.test_known_faults import AREAS, RIGID, WAYS, result_of
@@ -104,6 +105,17 @@ def test_the_rounded_ratio_of_a_large_converter_sets_no_price(size_mw, more_mw, 
     buses = market.tables["buses"].assign(carrier=["electricity", "heat"])
     result = market.with_tables(buses=buses, converters=heater).with_keys(**RIGID).study().simulate()
     assert result.prices["b"].item() == pytest.approx(price)
+
+
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
+def test_the_energy_in_a_reservoir_widens_no_tolerance(keys):
+    """Gas makes 2 kW in one hour. The island allows for rounded converters, but 600 MW explain only 144 W."""
+    units = {"coal": ("a", "coal", 0, 600, 0, 20), "gas": ("a", "gas", 0, 800, 0, 70), "oil": ("b", "oil", 0, 9, 0, 90)}
+    market = market_of(dict.fromkeys("ab", "north"), units, {"demand:a": [1700] * 20 + [1600.002] + [1700] * 27})
+    lake = ga.Battery(name="lake", bus="a", power_mw=1000, energy_mwh=200_000, initial=0.5, min_final=0)
+    result = market.with_keys(stores=[lake], **RIGID, **keys).study().simulate()
+    assert result.dispatch["gas"].iloc[20] == pytest.approx(0.002)
+    assert result.prices["a"].tolist() == pytest.approx([70] * 48)
 
 
 @pytest.mark.parametrize(
