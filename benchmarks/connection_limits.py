@@ -19,6 +19,8 @@ import gridaccord
 from benchmarks.joint_use import Excess, Peer, Ranges
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from topology.grid import real_bus
+from topology.load_sites import without_load_sites
 from topology.varying import of_network, varied_grid
 
 _TOLERANCE = Excess(voltage_pu=1e-4, current=1e-3, uses=0)
@@ -43,10 +45,11 @@ def measure(case: Path, base_share: float, every: int) -> bool:
         lost_kwh += np.sum(lost_w, axis=1) * interval.hours / 1000
         below += any(row.is_below_floor for row in rows)
         if number % every == 0:
-            bus = setting.site[[place[row.resources[0]] for row in rows]]
+            grid = varied_grid(without_load_sites(setting.market.case.grid), of_network(interval.changes))
+            sites = (setting.tables.sites[place[row.resources[0]]] for row in rows)
+            bus = np.array([grid.bus_position[real_bus(site)] for site in sites])
             covered_w = np.minimum(load_w, available_w)
             ranges = Ranges(bus, export_w, import_w, load_w - covered_w, covered_w, base_share)
-            grid = varied_grid(setting.market.case.grid, of_network(interval.changes))
             assert grid.voltage is not None
             found.append(Peer(grid, grid.voltage).excess(ranges, random))
     worst, energy = Excess(*np.max(found, axis=0)), " | ".join(f"{kwh:,.0f}" for kwh in lost_kwh)
