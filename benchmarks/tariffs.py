@@ -1,10 +1,10 @@
 """Do real tariffs give the same monthly bills as NREL's PySAM?
 
-    python -m benchmarks.tariffs TARIFFS.zip [--count 300] [--seed 1] [--having KEY]
+    python -m benchmarks.tariffs TARIFFS.zip PYTHON [--count 300] [--seed 1] [--having KEY]
 
 The archive has a JSON file for each tariff of OpenEI's Utility Rate Database, as `resources/tariffs.zip` in the
-repository powskier/OpenStudio-BEopt does. It has 4,605 residential tariffs of January 2018. This needs the package
-`nrel-pysam`.
+repository powskier/OpenStudio-BEopt does. It has 4,605 residential tariffs of January 2018. PYTHON needs the package
+`nrel-pysam`, which has builds up to Python 3.13.
 
 A drawn house has solar panels if its tariff has net metering. Its readings are imported once. The chain's own handlers
 then issue twelve invoices for each tariff on a scratch ledger. A tariff that either side refuses counts as a miss.
@@ -14,11 +14,10 @@ Neither side gets the rare keys for ratchets, yearly minimums, and coincident or
 from __future__ import annotations
 
 import asyncio
-import copy
 import json
 import random
+import subprocess
 import tempfile
-from importlib import import_module
 from pathlib import Path
 from typing import Annotated
 from zipfile import ZipFile
@@ -43,6 +42,7 @@ from gridaccord_base.errors import GridAccordError
 from gridaccord_base.settings import validated
 from topology.arrays import FloatArray
 
+_PEER = Path(__file__).parent / "peers" / "with_pysam.py"
 _YEAR = 2018
 """It begins on a Monday, as PySAM's year does."""
 _HEAD = {"currency": "USD", "time_zone": "UTC", "vat_percent": 0, "pages": {"pdf": False}}
@@ -65,7 +65,7 @@ def import_houses(folder: Path, houses: dict[str, FloatArray]) -> None:
     (folder / "tariffs.yaml").write_text(json.dumps(_HEAD | {"tariffs": {"home": {"per_kwh": 0}}}))
     rows = (f"{house},{house},home,{_YEAR - 1}-12-31" for house in houses)
     (folder / "customers.csv").write_text("\n".join(["customer,meter,tariff,from", *rows]))
-    starts = np.datetime64(f"{_YEAR}-01-01T00") + np.arange(-24, 8760)
+    starts = np.datetime64(f"{_YEAR}-01-01T00") + np.arange(-24, 8760) * np.timedelta64(1, "h")
     for house, net_kwh in houses.items():
         hours = zip(starts, np.pad(net_kwh, (24, 0)), strict=True)
         rows = (f"{start}:00Z,{max(0, kwh):.4f},{max(0, -kwh):.4f}" for start, kwh in hours)
@@ -86,21 +86,15 @@ async def our_bills(folder: Path, scratch: Ledger, tariff: Keys, house: str) -> 
     return [invoice.total / MICRO for invoice in scratch.books.invoices(supplier, house)[1:]]
 
 
-def peer_bills(tariff: Keys, net_kwh: FloatArray) -> list[float]:
-    """Return PySAM's bills. Its own converter reads the tariff, apart from two keys that the database has renamed."""
-    rates = import_module("PySAM.UtilityRateTools").URDBv8_to_ElectricityRates(copy.deepcopy(tariff))
-    rates["ur_monthly_fixed_charge"] = tariff.get("fixedmonthlycharge", 0)
-    rates["ur_monthly_min_charge"] = tariff.get("minmonthlycharge", 0)
-    model = import_module("PySAM.Utilityrate5").new()
-    model.ElectricityRates.assign(rates | {"rate_escalation": [0], "ur_nm_yearend_sell_rate": 0})
-    model.Lifetime.assign({"analysis_period": 1, "inflation_rate": 0, "system_use_lifetime_output": 0})
-    model.SystemOutput.assign({"gen": np.maximum(0, -net_kwh).tolist(), "degradation": [0]})
-    model.Load.load = np.maximum(0, net_kwh).tolist()
-    model.execute()
-    return list(model.Outputs.year1_monthly_utility_bill_w_sys)
+def peer_bills(python: str, tariff: Keys, net_kwh: FloatArray) -> list[float] | str:
+    """Return PySAM's bills, or its reason to refuse the tariff."""
+    given = json.dumps([tariff, net_kwh.tolist()])
+    printed = subprocess.run([python, _PEER], input=given, text=True, check=True, stdout=subprocess.PIPE).stdout
+    bills: list[float] | str = json.loads(printed.splitlines()[-1])
+    return bills
 
 
-async def difference(folder: Path, scratch: Ledger, tariff: Keys, houses: dict[str, FloatArray]) -> str:
+async def difference(python: str, folder: Path, scratch: Ledger, tariff: Keys, houses: dict[str, FloatArray]) -> str:
     """Return how a tariff's bills differ, or an empty text."""
     house = "solar" if tariff.get("usenetmetering") else "plain"
     try:
@@ -109,21 +103,21 @@ async def difference(folder: Path, scratch: Ledger, tariff: Keys, houses: dict[s
         return f"the record is incomplete: {error}"
     except GridAccordError as error:
         return f"GridAccord refuses it: {error}"
-    try:
-        misses = np.abs(np.subtract(ours, peer_bills(tariff, houses[house])))
-    except Exception as error:  # PySAM raises the base class.
-        return f"PySAM refuses it: {error!r:.200}"
+    theirs = peer_bills(python, tariff, houses[house])
+    if isinstance(theirs, str):
+        return f"PySAM refuses it: {theirs:.200}"
+    misses = np.abs(np.subtract(ours, theirs))
     return (
         f"{house} house, {misses.max():.3f} USD in month {misses.argmax() + 1}" if misses.max() > _TOLERANCE_USD else ""
     )
 
 
-async def count_equal(folder: Path, tariffs: list[Keys], houses: dict[str, FloatArray]) -> int:
+async def count_equal(python: str, folder: Path, tariffs: list[Keys], houses: dict[str, FloatArray]) -> int:
     equal = 0
     async with preview_ledger(folder) as ledger:
         for tariff in tariffs:
             with ledger.scratch() as scratch:
-                if text := await difference(folder, scratch, tariff, houses):
+                if text := await difference(python, folder, scratch, tariff, houses):
                     print(f"{tariff['label']}: {text}")
                 equal += not text
     return equal
@@ -131,6 +125,7 @@ async def count_equal(folder: Path, tariffs: list[Keys], houses: dict[str, Float
 
 def main(
     archive: Annotated[Path, typer.Argument(exists=True, help="The ZIP archive of tariffs.")],
+    python: Annotated[str, typer.Argument(help="The Python of an environment with PySAM.")],
     count: Annotated[int, typer.Option(min=1)] = 300,
     seed: int = 1,
     having: Annotated[
@@ -149,7 +144,7 @@ def main(
     houses = draw_houses(seed)
     with tempfile.TemporaryDirectory() as folder:
         import_houses(Path(folder), houses)
-        equal = asyncio.run(count_equal(Path(folder), drawn, houses))
+        equal = asyncio.run(count_equal(python, Path(folder), drawn, houses))
     detail = f"{equal} of {len(drawn)}, drawn from {len(priced):,}"
     name = f"{_LEAST_SHARE:.0%} of the tariffs equal PySAM within 2 cents in each month"
     conclude([Criterion(name, equal >= _LEAST_SHARE * len(drawn) > 0, detail)])
