@@ -22,6 +22,7 @@ leftovers          the watts that rounding leaves over at a link with a minimum 
 link_directions    closes one direction of a link with losses that would carry power both ways
 flowgate_program   the clearing problem with constraints only for the line limits that matter
 quadratic_program  calls the solver Clarabel, and makes its answer exact
+couplers           scales the angles of a quadratic program across bus couplers
 row_costs          a flowgate program in which some rows have a quadratic cost
 prices_before_v7   the price rules of protocol versions up to 6
 flowgate_prices    solves the flowgate program, and chooses its prices

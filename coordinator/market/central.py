@@ -18,6 +18,7 @@ import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import balance_of, column_bounds_w
+from coordinator.market.couplers import angle_basis
 from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
@@ -44,7 +45,7 @@ from coordinator.market.sites import (
     values_at_sites,
 )
 from coordinator.market.voltages import Voltages
-from topology.arrays import BoolArray, FloatArray, IntArray, component_labels, sums_by, to_whole
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import DcNetwork, PowerTransferFactors
 from topology.units import UNLIMITED_W
 
@@ -369,25 +370,6 @@ def _flow_per_angle(network: DcNetwork, lines: IntArray) -> sp.coo_matrix:
     return sp.coo_matrix((np.append(per_angle, -per_angle), places), (len(lines), network.bus_count))
 
 
-def _basis_across_couplers(network: DcNetwork, columns: int) -> sp.csc_matrix:
-    """Return the matrix that gives the columns of an `angle_program` from better scaled ones.
-
-    The angles at the ends of a bus coupler differ only in their last digits, which an interior point cannot find.
-    Equally cheap steps would then jump in each pass. So among coupled buses, only the first keeps its angle as a
-    column. Each other one gets its difference from that angle, scaled like a flow.
-    """
-    strength = np.abs(network.susceptance_w_per_rad)
-    is_lossy = np.zeros(len(strength), np.bool_) if network.resistance is None else network.resistance != 0
-    is_coupler = is_lossy.any() & (strength > strength[is_lossy].max(initial=0))
-    group = component_labels(network.from_bus[is_coupler], network.to_bus[is_coupler], network.bus_count)
-    first = np.unique(group, return_index=True)[1][group]
-    others = np.flatnonzero(first != np.arange(network.bus_count))
-    scale = np.ones(columns)
-    scale[others] = POWER_UNIT_W / network.laplacian.diagonal()[others]
-    of_first = sp.csc_matrix((np.ones(len(others)), (others, first[others])), (columns, columns))
-    return sp.csc_matrix(sp.diags(scale) + of_first)
-
-
 def _cost_of_angles(network: DcNetwork, losses: Losses) -> FloatArray:
     """Return the cost of each angle in `angle_program`. A toll is a shadow price, so a positive one pays for flow."""
     per_angle = network.susceptance_w_per_rad / POWER_UNIT_W * (losses.line_toll(network.branch_count) / PER_MWH)
@@ -459,7 +441,7 @@ class _AngleProgram:
         )
         of_moves = of_lines[lines] * POWER_UNIT_W / PER_MWH
         hessian = sp.csc_matrix(sp.diags(np.append(curvature, of_moves)))
-        basis = _basis_across_couplers(network, len(curved.cost))
+        basis = sp.block_diag([angle_basis(network, POWER_UNIT_W), sp.identity(len(curved.cost) - buses)], format="csc")
         curved = curved._replace(cost=curved.cost @ basis, matrix=curved.matrix @ basis)
         guide, _ = quadratic_optimum(curved, hessian, size_w, is_hasty=is_hasty)
         guide, moves = np.split(basis @ guide, [len(arrays.cost)])

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 import scipy.sparse as sp
 
+from coordinator.market.couplers import angle_basis, are_couplers
 from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
 from coordinator.market.linear_program import ProgramArrays, Solution
 from coordinator.market.losses import Losses
@@ -93,9 +94,10 @@ class LossPasses:
         if id(network) not in self._angles_of:
             free = np.delete(np.arange(network.bus_count), network.references)
             # An angle counts in the power that it drives through a typical line.
-            susceptance = network.susceptance_w_per_rad / np.median(np.abs(network.susceptance_w_per_rad))
+            typical = float(np.median(np.abs(network.susceptance_w_per_rad[~are_couplers(network)])))
+            drops = network.incidence @ angle_basis(network, typical)[:, free]
+            by_angle = sp.diags(network.susceptance_w_per_rad / typical) @ drops
             incidence = network.incidence[:, free]
-            by_angle = sp.diags(susceptance) @ incidence
             self._angles_of[id(network)] = free, sp.coo_matrix(by_angle), sp.coo_matrix(incidence.T @ by_angle)
         return self._angles_of[id(network)]
 
