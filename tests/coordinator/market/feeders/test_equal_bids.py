@@ -3,10 +3,12 @@
 from dataclasses import replace
 from random import Random
 
+import numpy as np
 import pytest
 
 from coordinator.market.feeders.program import FeederProgram
 from coordinator.market.offers import MICRO, Offer, Step
+from coordinator.scheduling.programs.loss_passes import LossPasses
 from tests.support.feeders import feeder_market
 from topology.grid import Branch, Bus, BusData, Grid, Ratings, ReactiveData, Resource, UnitData
 
@@ -46,3 +48,11 @@ def test_bus_couplers_give_the_dispatch_of_short_cables(seed):
     assert -160_000 < coupled.export_w < -150_000
     assert coupled.violation_w == 0
     assert coupled.solution.accepted_w == pytest.approx(cabled.solution.accepted_w, abs=500)
+
+
+def test_no_coupler_dominates_the_angles_of_a_look_ahead():
+    """An angle moves about as much power as one across a typical line, and all flows stay possible."""
+    problem = charging_street(1, switch_pu=0).problem()
+    free, flows, injections = LossPasses([problem.network], problem.rules)._angles(problem.network)
+    assert abs(flows).max() < 30
+    assert np.linalg.matrix_rank(injections.toarray()) == len(free)
