@@ -18,6 +18,7 @@ from coordinator.market.feeders.radial import RadialFeeder, uplinks
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
+from coordinator.market.sites import price_at_sites
 from tests.support.feeders import case33bw, sunny_lane
 from topology.ac.feeders import market_network
 from topology.bidding_feeders import bidding_feeders, feeder_parts
@@ -222,7 +223,14 @@ def test_a_radial_feeder_gets_the_curve_shares_and_prices_of_the_solver(seed):
     price, at_least, at_most = supply.anchors
     ends = [*at_least, OPEN] if at_least else [-OPEN, *at_most] if at_most else []
     anchors = [step.price_micro_per_mwh for step in curve.steps if not step.width_w]
-    assert anchors == (ends if price is None else [price]) or len(steps.anchors) > 1
+    if len(steps.anchors) == 1 and anchors and price is None and not ends:
+        # Another step sets the price behind the full line. Only the radial feeder still states the anchor's bound.
+        expected = steps.price_micro_per_mwh[steps.anchors].item() << PRICE_BITS
+        lmp = price_at_sites(network, solver.best_export_w(expected)[1].price)[steps.bus[steps.anchors]]
+        assert abs(lmp.item() - expected) >= fixed(10)
+        assert {*anchors} - {OPEN, -OPEN} == {expected >> PRICE_BITS}
+    else:
+        assert anchors == (ends if price is None else [price]) or len(steps.anchors) > 1
     width_w = Counter()
     for step in supply.steps:
         width_w[step.price_micro_per_mwh] += step.width_w
