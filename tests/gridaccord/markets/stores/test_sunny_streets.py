@@ -40,7 +40,7 @@ def sunny_street(seed):
     return market.with_tables(**tables).with_keys(voltage=True, losses=True, commitment=False)
 
 
-# The seed 4 has negative prices, and loses 3 % of its worth. `docs/limits.md` lists this fault.
+# With the seed 4, two batteries each miss 8 EUR. `docs/limits.md` lists this fault.
 @pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(4))
 def test_batteries_beside_load_sites_regret_nothing(seed):
