@@ -33,6 +33,7 @@ def test_short(subject): pass
 def test_long(): pass
 
 @pytest.mark.heavy(keep=["small"])
+@pytest.mark.sample(1, of="size", keep=["large"])
 @pytest.mark.parametrize("size", ["small", "large"])
 def test_sizes(size): pass
 
@@ -44,7 +45,7 @@ def test_heavy_family(seed): pass
 BEYOND_CI = {
     "several hosts": """
         actors/cluster/test_confinement benchmarks/test_lost_hosts coordinator/node/setup/test_founding_hosts
-        gridaccord/backup/test_failover
+        gridaccord/backup/test_failover gridaccord/runs/test_machines
     """,
     "nodes of older releases": "releases/test_live_upgrade releases/test_new_terms",
     "real nodes": """

@@ -15,7 +15,7 @@ BY_HAND = {4: (24, 12), 7: (84, 60), 10: (180, 144)}
 
 
 @proves("five_buses/validators.yaml")
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.sample(1, keep=[1])
 @pytest.mark.parametrize("seed", range(12))
 def test_a_run_has_the_votes_and_the_finality_of_the_guide(seed, tmp_path, monkeypatch):

@@ -47,6 +47,7 @@ def test_an_outage_costs_the_gas_that_replaces_coal(run):
     assert embedded(run)["fault_cost"] == pytest.approx({"cost": 40 * (80 - 20), "without": without}, abs=0.01)
 
 
+@pytest.mark.heavy
 def test_a_fault_that_changes_no_schedule_costs_nothing(tmp_path):
     late = {"kind": "late_readings", "interval": 0, "share": 0.5}
     battery = {"name": "city", "bus": "city", "power_mw": 30, "energy_mwh": 40}

@@ -55,6 +55,7 @@ def amend(pilot, parts):
     return "".join(ran.err for ran in results)
 
 
+@pytest.mark.heavy
 @simulated()
 def test_an_exporter_is_paid_for_the_deviation_of_a_new_boiler(tmp_path):
     """The boiler and its customer take 150 instead of 100 MW. An interval then costs 30 instead of 20 EUR."""

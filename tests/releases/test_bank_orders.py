@@ -25,6 +25,7 @@ def folder(since_0_5, known_schemas):
     return since_0_5 / "orders"
 
 
+@pytest.mark.heavy(keep=["68eeecc-True", "ea2fb59-False"])
 @pytest.mark.parametrize("is_booked", [False, True])
 def test_the_next_batches_order_only_what_is_new(folder, is_booked):
     released = read_json("printed.json")["send"]

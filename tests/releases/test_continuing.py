@@ -155,6 +155,7 @@ def test_the_upgrade_of_an_invoice_folder_waits_for_a_slow_disk(work_in, commit,
     assert max(sizes) < 400
 
 
+@pytest.mark.heavy(keep=["85eaed7", "ea2fb59"])
 def test_an_invoice_folder_takes_new_tariffs_without_a_needless_credit_note(since_0_4, shared_upgrades):
     folder = since_0_4 / "street"
     restore_keys(folder / "ledger/supplier")

@@ -212,15 +212,8 @@ def agree_on_daily_charge(pilot):
 
 
 @pytest.mark.sample(1, of="commit", keep=[RELEASE_0_4, RELEASE_0_9])
-@pytest.mark.parametrize(
-    ("commit", "old_version"),
-    [
-        pytest.param(
-            *older, marks=pytest.mark.processes(ci="upgrade") if older[0] == RELEASE_0_4 else pytest.mark.processes
-        )
-        for older in OLDER_UPGRADES
-    ],
-)
+@pytest.mark.processes
+@pytest.mark.parametrize(("commit", "old_version"), OLDER_UPGRADES)
 def test_a_stopped_market_lifts_itself_keeps_its_money_and_trades_again(released, old_version, tmp_path):
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
         pilot.init(released)

@@ -164,6 +164,7 @@ def test_a_run_begins_again_and_keeps_all_its_files(work_in, commit):
     assert is_verified(f"{folder}/earlier/1")
 
 
+@pytest.mark.heavy
 def test_a_finished_run_begins_again_only_once(work_in):
     work_in(RELEASE_0_10)
     before = files("run")

@@ -67,10 +67,12 @@ def _seed_of(item: pytest.Item) -> object:
 
 
 def is_heavy(item: pytest.Item) -> bool:
-    """Return whether the mark `heavy` applies. It spares the cases that it keeps, and each seed that has failed."""
+    """Return whether the mark `heavy` applies. It spares the cases in `keep`, or else each seed that has failed."""
     heavy = item.get_closest_marker("heavy")
-    if heavy is None or _case_of(item) in heavy.kwargs.get("keep", ()):
+    if heavy is None:
         return False
+    if "keep" in heavy.kwargs:
+        return _case_of(item) not in heavy.kwargs["keep"]
     sample = item.get_closest_marker("sample")
     return not (sample and _seed_of(item) in sample.kwargs.get("keep", ()))
 

@@ -93,7 +93,7 @@ def test_random_bytes_raise_nothing_but_decode_error(data: bytes) -> None:
                 decode(prefix + data + b"\x00" * 3)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(EVENTS, st.data())
 def test_a_changed_byte_gives_another_event_or_a_decode_error(event: Event, data: st.DataObject) -> None:
     encoded = bytearray(event.encode())

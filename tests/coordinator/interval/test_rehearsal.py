@@ -114,6 +114,7 @@ def assert_discloses_no_more(net: RehearsingNet) -> None:
     assert disclosed(*sent) | disclosed(*map(net.on_hub, steps)) == due
 
 
+@pytest.mark.heavy
 def test_the_chain_agrees_in_one_round_on_the_result_of_many():
     net = traded()
     assert plain().decisions()[-1].round > 3
@@ -160,6 +161,7 @@ def invented_prices_from_a_leader(net, sender, message):
     return replace(message, message=Computed(result.SerializeToString()).encode())
 
 
+@pytest.mark.heavy(keep=["silent_region", "garbage_from_a_leader"])
 @pytest.mark.parametrize(
     "carry", [silent_region, hints_of_one_region_lost, garbage_from_a_leader, invented_prices_from_a_leader]
 )
@@ -191,6 +193,7 @@ def forged_vote(net, forge, hinted_vote, topic, votes, openings):
     return forge(net, topic, hinted_vote(topic, votes, openings))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("forge", [malformed, wrong_flows_and_prices])
 def test_a_false_hint_from_all_leaders_does_not_change_the_result(forge, monkeypatch):
     net = new_net()

@@ -270,7 +270,7 @@ def crash_images(monkeypatch, chain_folder, images):
         yield
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["pruning-3"])
 @pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.parametrize("work", ["pruning", "joining"])

@@ -62,6 +62,7 @@ def test_trade_goes_on_after_a_clock_was_two_hours_ahead(tmp_path, ahead_s, is_s
     assert not any("clock" in text for text in market.alerts("beta"))
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_region_waits_briefly_at_most_unless_its_peers_outvote_it(tmp_path, ahead_s):
     market = TwoTowns(tmp_path, 900)

@@ -170,7 +170,7 @@ def lies(said, is_flat, draw):
                 continue
 
 
-@pytest.mark.heavy(keep=["0-flat", "0-hub"])
+@pytest.mark.heavy(keep=["0-hub"])
 @pytest.mark.parametrize("liar", ["flat", TOP, "group 1"])
 @pytest.mark.parametrize("seed", range(4))
 def test_an_audit_finds_each_false_field_that_changes_a_price_a_schedule_or_a_payment(tmp_path, liar, seed):

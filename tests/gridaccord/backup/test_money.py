@@ -171,6 +171,7 @@ def test_a_settlement_that_cannot_be_applied_again_raises_an_alert_and_fails_the
     run("audit", pair.home("ann"))
 
 
+@pytest.mark.heavy
 @simulated()
 def test_without_consent_a_node_alerts_but_takes_no_money(tmp_path):
     pair = Pair(tmp_path)

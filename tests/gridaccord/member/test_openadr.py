@@ -96,7 +96,7 @@ def token_of(address: tuple[str, int], client: str = "heat-pumps") -> str:
     return str(reply["access_token"])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_openadr3_reads_prices_and_reports_usage(address: tuple[str, int], home: Path) -> None:
     api = pytest.importorskip("openadr3.api")
     host, port = address

@@ -219,7 +219,7 @@ def test_the_units_of_an_exporting_feeder_bear_its_position(tmp_path):
     assert_same(run, market.study().simulate())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_market_goes_on_without_a_feeder_and_bills_its_energy(tmp_path):
     """Each feeder then runs the units that pay at the last price that it knows, which is 50.
 
@@ -241,7 +241,7 @@ def test_the_market_goes_on_without_a_feeder_and_bills_its_energy(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.heavy(keep=["cable"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("region", "line", "village_mw"),
     [

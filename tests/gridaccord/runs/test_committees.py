@@ -180,6 +180,7 @@ class TestRun:
         with pytest.raises(ServiceError):
             check_quorum(homes, homes.keys() - {"kilo", "lima"}, by_chain=True)
 
+    @pytest.mark.heavy
     def test_a_member_proves_the_optimum_from_its_own_folder(self, divided, tmp_path):
         home = shutil.copytree(divided.member, tmp_path / "member")
         claim = divided.member_proof.claim
@@ -224,7 +225,7 @@ def test_a_member_of_a_tree_checks_its_own_hubs_and_names_the_others(tmp_path, m
         assert own == pytest.approx({tie: flows[tie] for tie in ties})
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["groups1"])
 @pytest.mark.parametrize("groups", [None, TREE])
 def test_regions_refuse_a_decision_that_moves_money(tmp_path, monkeypatch, groups):
     owner, name = (top_duty, "_decision") if groups else (HubParty, "_proposal")

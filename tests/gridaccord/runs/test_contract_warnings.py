@@ -151,7 +151,7 @@ def test_a_price_that_is_replaced_twice_and_an_unchecked_formula_get_a_warning_e
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_warnings_of_runs_reach_the_user_of_a_quiet_sweep_and_of_compare(tmp_path):
     """The community pays 10 at one bus and 40 at the other, and one strike lets the formula fail."""
     purchase = contract("purchase", "withdrawn_wh * price * price / strike", values={"strike": "0 EUR/MWh"})

@@ -75,7 +75,7 @@ def test_a_study_has_the_result_of_one_hub(groups):
     assert_by_hand(ring(groups=groups).study().simulate(coupled=True))
 
 
-@pytest.mark.heavy(keep=["named"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("groups", [2, 10, GROUPS], ids=["pairs", "one group", "named"])
 def test_a_run_has_the_result_of_one_hub_and_a_feeder_can_lose_a_line(tmp_path, groups):
     fault = {"kind": "line_outage", "interval": 1, "region": "ash", "line": "cable"}

@@ -61,6 +61,7 @@ RING = {
 """Gas can replace only 200 MW of coal, so oil serves the last MW."""
 
 
+@pytest.mark.heavy
 def test_the_room_of_a_responder_sets_the_day_ahead_price(tmp_path):
     result = run(tmp_path, RING, security="units", day_ahead=True)
     positions = result.tables["positions"].to_pandas().set_index("resource")
@@ -98,7 +99,7 @@ def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace
     assert not result.warnings
 
 
-@pytest.mark.heavy(keep=["tie-a-b-c"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("areas", ["a-b-c", "c-a-b", "c-b-a"])
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
 def test_the_owners_of_a_failing_line_pay_for_the_sold_room_wherever_the_reference_bus_is(tmp_path, line, areas):
@@ -114,7 +115,7 @@ def test_the_owners_of_a_failing_line_pay_for_the_sold_room_wherever_the_referen
     assert studied.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.01)
 
 
-@pytest.mark.heavy(keep=["tie-selected-{}", "cable-named-{}", "tie-named-{'day_ahead': True}"])
+@pytest.mark.heavy(keep=["cable-named-{}"])
 @pytest.mark.parametrize("stages", [{}, {"day_ahead": True}], ids=str)
 @pytest.mark.parametrize("how", ["named", "selected"])
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
@@ -170,7 +171,7 @@ def test_an_outage_of_a_private_line_and_a_foreign_unit_is_refused(tmp_path):
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.heavy(keep=["silent"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", ["silent", "islanded", "line_outage"])
 def test_the_others_stay_secure_while_a_region_has_a_fault(tmp_path, kind):
     """Gas has room for all 150 MW of coal, and neither unit lies in the east."""
@@ -197,6 +198,7 @@ def without_the_coast(folder, tables, **keys):
     return run(folder, tables, security=["unit-coal"], faults=[fault], **keys)
 
 
+@pytest.mark.heavy
 def test_a_line_stays_free_for_the_loss_of_a_unit_in_an_excluded_region(tmp_path):
     result = without_the_coast(tmp_path, ROW)
     assert result.dispatch["coal"].tolist() == pytest.approx([200] * 3, abs=1e-3)
@@ -206,6 +208,7 @@ def test_a_line_stays_free_for_the_loss_of_a_unit_in_an_excluded_region(tmp_path
     assert not result.security.violations.secured.any()
 
 
+@pytest.mark.heavy
 def test_a_responder_keeps_room_for_the_loss_of_a_unit_in_an_excluded_region(tmp_path):
     """Hydro keeps 150 of its 300 MW for the loss of coal."""
     case = ROW | {
@@ -223,7 +226,7 @@ RISING = ROW | {
 """The line is nearly idle as long as the coast takes part, so no limit is active when it falls silent."""
 
 
-@pytest.mark.heavy(keep=["held", "day_ahead"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "keys",
     [{}, {"day_ahead": True}, {"market": {"fallback": "zero_exchange"}}],
@@ -236,6 +239,7 @@ def test_a_limit_that_was_not_active_holds_for_as_long_as_the_exclusion(tmp_path
     assert not result.security.violations.secured.any()
 
 
+@pytest.mark.heavy
 def test_a_private_line_keeps_the_bound_on_the_largest_loss_of_an_excluded_region(tmp_path):
     """The coast has never seen the line. Its 200 MW are rounded up to a power of 1.1, and the line gets 3/4 of them."""
     result = without_the_coast(
@@ -246,6 +250,7 @@ def test_a_private_line_keeps_the_bound_on_the_largest_loss_of_an_excluded_regio
     assert not result.security.violations.secured.any()
 
 
+@pytest.mark.heavy
 def test_the_others_take_over_the_shares_of_an_excluded_region(tmp_path):
     """Oil had picked up half of coal's loss. Now hydro keeps room for three quarters, and not for three eighths."""
     case = ROW | {
@@ -258,6 +263,7 @@ def test_the_others_take_over_the_shares_of_an_excluded_region(tmp_path):
     assert not result.security.violations.secured.any()
 
 
+@pytest.mark.heavy
 def test_a_margin_that_a_responder_cannot_keep_sets_no_penalty_price(tmp_path):
     """Oil had picked up most of coal's 200 MW. Hydro alone has room for only 150 MW, even if it stops."""
     units = "hydro,north,0,150,1\ngas,middle,0,400,0\ncoal,south,0,200,0\noil,south,0,200,3"
@@ -270,6 +276,7 @@ def test_a_margin_that_a_responder_cannot_keep_sets_no_penalty_price(tmp_path):
     assert result.security.violations.query("secured").excess_mw.tolist() == pytest.approx([50, 50], abs=0.05)
 
 
+@pytest.mark.heavy
 def test_a_line_stays_free_for_the_loop_flow_through_an_excluded_region(tmp_path):
     """A quarter of hydro's power passes the coast. After an outage there, the line carries all, and may have 320 MW."""
     loop = "".join(
@@ -289,6 +296,7 @@ def test_a_line_stays_free_for_the_loop_flow_through_an_excluded_region(tmp_path
     assert (limit["flow_mw"], limit["shadow_price_eur_per_mwh"]) == pytest.approx((240, 50 / 0.75), abs=1e-2)
 
 
+@pytest.mark.heavy
 def test_the_limit_on_a_kept_exchange_sets_no_penalty_price(tmp_path):
     """The coast's own gas took a quarter of the loss. Without that share, the line could not keep its limit."""
     result = without_the_coast(
@@ -328,7 +336,7 @@ def with_less_gas(gas_mw):
     }
 
 
-@pytest.mark.heavy(keep=["20-100-0.6"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("gas_mw", "coal_mw", "hydro_part"), [(0, 60, 1), (20, 100, 0.6)])
 def test_the_failure_of_a_responder_brings_new_shares(tmp_path, gas_mw, coal_mw, hydro_part):
     """A day ahead, only gas replaces coal. The new plan gives hydro the 60 MW that the line can still carry."""
@@ -343,6 +351,7 @@ def test_the_failure_of_a_responder_brings_new_shares(tmp_path, gas_mw, coal_mw,
     assert last["unit-hydro"] / (1 - last.get("unit-coal", 0)) == pytest.approx(hydro_part)
 
 
+@pytest.mark.heavy
 def test_a_derated_responder_with_a_plan_has_less_room(tmp_path):
     """Gas is the only responder, and runs at its minimum of 10 MW. With 70 MW, it can replace only 60 MW of coal."""
     case = with_less_gas(70)
@@ -352,6 +361,7 @@ def test_a_derated_responder_with_a_plan_has_less_room(tmp_path):
     assert "up to 30 MW would be missing" in raised("missing-pickup", result.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_responder_that_misses_a_varying_forecast_has_less_room(tmp_path):
     """Gas expects 300 of its 400 MW, so its error is no outage, and brings no new plan. It has 70 MW for coal's 100."""
     case = CITY | hours(2, ("demand:south,available:gas", "400,300"))
@@ -367,6 +377,7 @@ def test_a_responder_that_misses_a_varying_forecast_has_less_room(tmp_path):
         assert "up to 30 MW would be missing" in raised("missing-pickup", diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_new_plan_without_prices_brings_new_shares(tmp_path):
     """Hydro replaces coal over two lines. One line brings only 70 MW more, so gas starts and picks up the rest."""
     case = CITY | hours(2, ("demand:south", 500))

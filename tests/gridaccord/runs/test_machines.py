@@ -30,7 +30,7 @@ def failed(process: subprocess.Popen[bytes], folder: Path) -> str:
     return folder.with_suffix(".err").read_text(encoding="utf-8")
 
 
-@pytest.mark.processes(ci="hosts")
+@pytest.mark.processes
 def test_validators_run_on_the_machines_of_the_scenario_or_nothing_starts(tmp_path: Path) -> None:
     with ray_nodes() as nodes:
         cluster: dict[str, object] = {"address": nodes.address, "port": min(free_ports(4))}

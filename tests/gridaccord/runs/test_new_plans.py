@@ -32,6 +32,7 @@ def importing(hours, fault, **keys):
     return market.with_keys(devices={"flexible_share": 0}, faults=[fault], **keys)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("has_strategy", [False, True])
 def test_a_run_starts_a_unit_for_an_island(tmp_path, monkeypatch, has_strategy):
     """With a strategy, the plans come from a rehearsal."""
@@ -44,6 +45,7 @@ def test_a_run_starts_a_unit_for_an_island(tmp_path, monkeypatch, has_strategy):
     assert uplift["unit-gas"] == pytest.approx(500, abs=0.01)
 
 
+@pytest.mark.heavy
 def test_units_stop_again_when_the_line_is_back_and_nothing_foresees_the_fault(tmp_path):
     """Coal can fall by only 50 MW an hour, so the fault uses up its ramp. The first hour has its usual price."""
     market = importing(4, LINE_OUTAGE | {"intervals": 2}, commitment=True)
@@ -54,6 +56,7 @@ def test_units_stop_again_when_the_line_is_back_and_nothing_foresees_the_fault(t
     assert result.prices["b"].tolist() == pytest.approx([20, 50, 50, 20], abs=0.01)
 
 
+@pytest.mark.heavy
 def test_two_stages_start_a_slow_unit_and_sell_the_next_day_without_the_line(tmp_path):
     market = importing(3, ISLANDED | {"intervals": 2}, day_ahead=True)
     series = market.tables["series"].set_axis(pd.date_range("2030-01-07 22:00", periods=3, freq="h", tz="UTC"))

@@ -123,7 +123,7 @@ def test_the_commands_read_a_run_in_parts_or_name_a_part(copy, divided):
     assert gridaccord("audit", copy.part(1).home("alpha")).code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_valid_part_that_begins_with_energy_from_nowhere_fails_at_its_seam(scenario, copy, tmp_path):
     given = ga.read_scenario(scenario).model_copy(update={"part_days": 1})
     planned = plan_run(given, RunFolder(tmp_path / "plans"), False, lambda: quiet)
@@ -137,7 +137,7 @@ def test_a_valid_part_that_begins_with_energy_from_nowhere_fails_at_its_seam(sce
     assert failure.startswith("seams: 2035-05-03T00:00:00+00:00, battery-dam: off by 999")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_no_edited_file_hides_a_seam(copy):
     manifest = copy.path / "manifest.json"
     manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"parts": 1}))
@@ -191,7 +191,7 @@ def test_a_part_runs_again_if_the_study_has_missed_its_first_levels(scenario, di
     assert_same(divided, result)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_resumed_run_keeps_its_sound_parts_and_refuses_other_inputs(scenario, divided, copy):
     create_report(copy.part(0).path, quiet)
     (copy.part(1).path / "tables/bills.parquet").write_bytes(b"cut")

@@ -83,6 +83,7 @@ def test_pauses_of_a_minute_or_more_change_no_bill(simulated, tmp_path, monkeypa
     assert differences(simulated.folder, result.folder) == []
 
 
+@pytest.mark.heavy
 def test_a_run_waits_for_no_empty_block_even_if_its_contracts_need_several_blocks(tmp_path, monkeypatch):
     monkeypatch.setattr("coordinator.node.setup.interval_genesis._PAYMENTS", 1)
     terms = {"payer": "alpha", "payee": "bravo", "resources": ["unit-G"], "covers_percent": 10}
@@ -109,6 +110,7 @@ def test_nodes_that_start_late_wait_for_no_timeout(late, tmp_path, monkeypatch):
     assert 3 < seconds_of(result.folder)[1] < 12, "a view without a block takes 19 s"
 
 
+@pytest.mark.heavy
 def test_a_feeder_that_misses_a_stated_deadline_fails_a_strict_run(tmp_path, monkeypatch):
     delay(monkeypatch, "_submit_offers", "hamlet", 20)
     with pytest.raises(ga.StrictError) as error:
@@ -117,6 +119,7 @@ def test_a_feeder_that_misses_a_stated_deadline_fails_a_strict_run(tmp_path, mon
     assert problem.startswith("the feeder hamlet was left out, first in interval 0")
 
 
+@pytest.mark.heavy
 def test_a_region_that_misses_a_stated_deadline_fails_the_run(tmp_path, monkeypatch):
     delay(monkeypatch, "_submit_offers", "west", 60)
     file = scenario_file(tmp_path, intervals=1, west=True, organizations=1, market={"step_s": 2})
@@ -125,7 +128,7 @@ def test_a_region_that_misses_a_stated_deadline_fails_the_run(tmp_path, monkeypa
     assert "region west: it cleared its own market, and no fault" in " ".join((ran.out + ran.err).split())
 
 
-@pytest.mark.heavy(keep=["_submit_offers-2"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("method", "call"), [("_submit_offers", 1), ("_submit_offers", 2), ("deliver", 1), ("billed", 1), ("letters", 1)]
 )
@@ -145,6 +148,7 @@ def test_a_run_goes_on_without_a_lost_feeder_and_its_street(method, call, simula
         assert run_shire(tmp_path / "run", resume=True).verified
 
 
+@pytest.mark.heavy
 def test_a_lost_feeder_stays_out_of_a_resumed_run(simulated, tmp_path, monkeypatch):
     class Interrupting(ga.RunListener):
         def event(self, kind, fields):

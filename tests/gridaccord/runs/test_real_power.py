@@ -54,7 +54,7 @@ def codes(result):
     return {one.code for one in result.diagnostics}
 
 
-@pytest.mark.heavy(keep=["no room"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("fault", "changed_mwh"),
     [
@@ -76,6 +76,7 @@ def test_the_cheapest_free_units_make_up_for_a_deviation(fault, changed_mwh, tmp
         assert "MW of scheduled demand in interval" in raised("demand-lost", result.diagnostics).message
 
 
+@pytest.mark.heavy
 def test_the_meters_of_a_loop_show_the_real_flows(tmp_path):
     """With equal reactances, a line carries a third of the difference between the injections at its ends."""
     result = run(country(deviation("load-c", 8), lines=("ab", "bc", "ac"), **TIE_METERS), tmp_path)
@@ -85,7 +86,7 @@ def test_the_meters_of_a_loop_show_the_real_flows(tmp_path):
     assert not result.tables["misfits"].num_rows
 
 
-@pytest.mark.heavy(keep=["groups"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, TIE_METERS, GROUPS], ids=["plain", "ties", "groups"])
 def test_a_silent_importer_gets_its_energy_from_a_plant(keys, tmp_path):
     result = run(country(SILENT_C, market={"fallback": "zero_exchange"}, **keys), tmp_path)
@@ -94,6 +95,7 @@ def test_a_silent_importer_gets_its_energy_from_a_plant(keys, tmp_path):
     assert not result.tables["misfits"].num_rows
 
 
+@pytest.mark.heavy
 def test_a_run_whose_energy_does_not_add_up_fails_its_verification(tmp_path, monkeypatch):
     monkeypatch.setattr(grid_control, "balance", lambda *_: None)
     result = run(country(SILENT_C, market={"fallback": "zero_exchange"}), tmp_path, is_verified=False)
@@ -130,6 +132,7 @@ def test_a_region_pays_its_neighbours_for_a_deviation(border, tmp_path):
         assert not any(read_kept_history(chain).deficits_micro.values())
 
 
+@pytest.mark.heavy
 def test_a_full_line_leaves_the_rest_to_a_dearer_unit(tmp_path):
     """Only the line to C must be overloaded, because C has no unit."""
     market = country(deviation("load-c", 8))
@@ -137,6 +140,7 @@ def test_a_full_line_leaves_the_rest_to_a_dearer_unit(tmp_path):
     assert metered_mwh(result) == USUAL_MWH | {"load-c": -58, "unit-coal": 62, "unit-gas": 6}
 
 
+@pytest.mark.heavy
 def test_a_silent_region_that_keeps_its_exchange_and_losses_needs_no_balancing(tmp_path):
     market = country(SILENT_C | {"region": "B"}, losses=True)
     result = run(market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.02)), tmp_path)
@@ -144,6 +148,7 @@ def test_a_silent_region_that_keeps_its_exchange_and_losses_needs_no_balancing(t
     assert sum(one["raised_mw"] + one["lowered_mw"] for one in of_kind(events(result.folder), "balanced")) < 0.01
 
 
+@pytest.mark.heavy
 def test_a_link_keeps_its_limit(tmp_path):
     link = rows(["from_bus", "to_bus", "min_mw", "max_mw"], dc=("a", "b", -62, 62))
     result = run(country(deviation("load-c", 8), lines=["bc"], **TIE_METERS).with_tables(links=link), tmp_path)
@@ -151,6 +156,7 @@ def test_a_link_keeps_its_limit(tmp_path):
     assert in_hour(result, "tie_lines")["metered_from_mwh"].dropna().tolist() == pytest.approx([58], abs=2e-4)
 
 
+@pytest.mark.heavy
 def test_units_cover_a_deviation_on_top_of_the_losses(tmp_path):
     market = country(deviation("load-c", 2), losses=True, **TIE_METERS)
     result = run(market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.02)), tmp_path)
@@ -174,6 +180,7 @@ def test_a_heat_pump_without_power_leaves_its_heat_to_a_boiler(tmp_path):
         run(market.with_keys(**KEYS, faults=[deviation("unit-col", 1)]), tmp_path / "refused")
 
 
+@pytest.mark.heavy
 def test_the_heads_of_feeders_show_a_deviation_in_a_street(tmp_path):
     """Wind and gas have room, but are behind full lines. So oil makes up for the demand."""
     result = run(shire(organizations=1, faults=[deviation("load-lane", 0.1)]), tmp_path)
@@ -183,7 +190,7 @@ def test_the_heads_of_feeders_show_a_deviation_in_a_street(tmp_path):
     assert metered_mwh(result).expected["unit-oil"] == pytest.approx(result.dispatch["oil"].iloc[1] + 0.1, abs=2e-4)
 
 
-@pytest.mark.heavy(keep=["day_ahead"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{"commitment": True}, {"day_ahead": True}], ids=["commitment", "day_ahead"])
 def test_a_planned_unit_can_fail_after_the_gate(keys, tmp_path):
     result = run(country(deviation("unit-coal", -15), **keys), tmp_path)
@@ -199,6 +206,7 @@ def test_faults_of_meters_move_no_real_energy(tmp_path):
     assert not of_kind(events(result.folder), "balanced")
 
 
+@pytest.mark.heavy
 def test_a_resumed_run_has_the_same_real_energy(tmp_path):
     faults = [deviation("load-b", 5) | {"intervals": 3}]
     scenario = scenario_file(tmp_path, intervals=4, batteries=[], pace={}, faults=faults, **KEYS)

@@ -72,6 +72,7 @@ def billed(result, column: str, resource: str | None = None) -> list[float]:
     return bills[(bills.resource == resource) | (resource is None)].groupby("interval")[column].sum().tolist()
 
 
+@pytest.mark.heavy
 def test_the_plant_goes_on_supplying_a_silent_importer(tmp_path):
     result = run(
         tmp_path, {"ab": 200, "bc": 200}, {"coal": ("a", 100, 30)}, {"b": [10] * 3, "c": [50] * 3}, {"region": "C"}
@@ -92,7 +93,7 @@ def test_silence_suspends_a_shortage_only_if_the_silent_lines_could_cover_it(tmp
     assert any("too little capacity" in str(one) for one in result.diagnostics if one.code == "shed-demand")
 
 
-@pytest.mark.heavy(keep=["areas1-lines_mw1-6.38"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("areas", "lines_mw", "lost_mwh"),
     [
@@ -109,7 +110,7 @@ def test_a_silent_region_buys_the_losses_of_its_tie_lines_and_of_transit(tmp_pat
     assert "unbought-losses" not in {one.code for one in result.diagnostics}
 
 
-@pytest.mark.heavy(keep=["True"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_losses", [False, True])
 def test_a_silent_region_keeps_its_day_ahead_schedule_from_the_first_interval_on(tmp_path, has_losses):
     """C has two buses in a ring. Its own plant is dear, so it imports all that it needs."""
@@ -128,6 +129,7 @@ def test_a_silent_region_keeps_its_day_ahead_schedule_from_the_first_interval_on
     assert "unbought-losses" not in {one.code for one in result.diagnostics}
 
 
+@pytest.mark.heavy
 def test_day_ahead_sales_outlast_the_silence_of_a_buyer(tmp_path):
     """The plant has sold 60 MWh at 30. B then takes 50 MW more, so gas sets a price of 80 for the plant's other 40."""
     result = run(
@@ -145,6 +147,7 @@ def test_day_ahead_sales_outlast_the_silence_of_a_buyer(tmp_path):
     assert (coal.day_ahead_eur + coal.bought_back_eur).tolist() == pytest.approx([60 * (30 - 80)] * 2)
 
 
+@pytest.mark.heavy
 def test_groups_exchange_nothing_with_a_silent_region_by_default(tmp_path):
     units = {"coal": ("a", 100, 30), "oil": ("c", 100, 200)}
     demands_mw = {"b": [10] * 2, "c": [50] * 2}
@@ -154,7 +157,7 @@ def test_groups_exchange_nothing_with_a_silent_region_by_default(tmp_path):
     assert billed(result, "scheduled_mwh", "unit-oil") == pytest.approx([0, 50])
 
 
-@pytest.mark.heavy(keep=["55"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("later_mw", [45, 55])
 def test_a_silent_exporter_keeps_its_export_although_its_buyers_cannot_follow(tmp_path, later_mw):
     """B and C have no plant, so they can neither take more nor less than their demand."""
@@ -165,6 +168,7 @@ def test_a_silent_exporter_keeps_its_export_although_its_buyers_cannot_follow(tm
     assert billed(result, "credit_eur", "load-c") == pytest.approx([-1500, -30 * later_mw, -30 * later_mw])
 
 
+@pytest.mark.heavy
 def test_a_run_resumes_only_with_its_own_fallback(tmp_path):
     run(tmp_path, {"ab": 200, "bc": 200}, {"coal": ("a", 100, 30)}, {"c": [50, 50]}, {"region": "C"})
     file = tmp_path / "scenario.yaml"

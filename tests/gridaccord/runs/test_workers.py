@@ -102,7 +102,7 @@ def test_a_worker_finds_damage_in_a_region_in_a_hub_and_in_the_copy_of_the_membe
     ]
 
 
-@pytest.mark.heavy(keep=["hub"])
+@pytest.mark.heavy
 def test_on_one_machine_the_audits_of_regions_are_tasks_of_their_own(finished, folder):
     workers = Worker("here"), Worker("here")
     with patch.object(Machine, "apply", autospec=True, side_effect=Machine.apply) as apply:

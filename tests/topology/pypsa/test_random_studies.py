@@ -141,6 +141,7 @@ def unique_prices(network):
     return network.buses_t.marginal_price[labels.columns].where(np.ptp(duals, axis=0).reshape(labels.shape) < 1e-6)
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(1, keep=[30, 33, 92])
 @pytest.mark.parametrize("seed", range(100))
 def test_cost_benefit_and_prices_equal_those_of_pypsa(seed):

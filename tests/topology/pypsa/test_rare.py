@@ -195,6 +195,7 @@ def test_a_whole_plan_is_made_again_after_a_cost_is_edited():
     assert cost_and_doubts(network, plan=True) == (110 * 20 + 50 * 30, [])
 
 
+@pytest.mark.heavy
 def test_by_default_an_edit_that_the_saved_results_hide_changes_the_plan(tmp_path):
     """The battery turns 20 MWh of coal into 10 MWh, and saves 200. At 30 per MWh, it stayed idle."""
     network = town([10, 150])

@@ -551,7 +551,7 @@ def test_no_content_stops_the_chain_or_the_text_of_its_order() -> None:
     assert all(order_text(order_in(proposal)) for proposal in proposals(chain.state.view).values())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("has_market", [True, False])
 def test_no_signal_stops_the_chain_or_the_text_of_its_order(has_market: bool) -> None:
     chain = with_validator(Region().chain if has_market else Ledgers().hub)

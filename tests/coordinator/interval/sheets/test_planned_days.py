@@ -223,6 +223,7 @@ def amounts_on_chains(run):
     return dict(amounts)
 
 
+@pytest.mark.heavy(keep=["13"])
 @pytest.mark.sample(1, keep=[13])
 @pytest.mark.parametrize("seed", range(300))
 def test_every_account_has_the_amount_of_the_separate_program(seed, tmp_path):

@@ -131,7 +131,7 @@ def test_false_messages_about_losses_are_refused(monkeypatch, kind, receiver, ch
         session.couple(interval(), steps_of(market))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_chains_with_losses_restart_pay_and_go_on_without_a_group():
     market = operated(ring(), losses=True)
     net = TreeNet(market, TREE, restarts=True)

@@ -61,6 +61,7 @@ def test_the_hub_gets_its_blocks_back_and_the_debt_stays(tmp_path, idle_s, chain
         union.succeed("audit", "gamma")
 
 
+@pytest.mark.heavy
 def test_the_hub_takes_no_forged_block_and_names_who_has_not_sent_the_true_ones(tmp_path):
     stored_block = server.stored_block
 
@@ -79,7 +80,7 @@ def test_the_hub_takes_no_forged_block_and_names_who_has_not_sent_the_true_ones(
         check_paid(union, 7000)
 
 
-@pytest.mark.heavy(keep=["5"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("idle_s", [5, 600])
 def test_regions_alert_if_the_hub_goes_on_without_them_and_follow_its_second_recovery(tmp_path, idle_s):
     with union_in(tmp_path) as union:
@@ -102,6 +103,7 @@ def test_regions_alert_if_the_hub_goes_on_without_them_and_follow_its_second_rec
         check_paid(union, 7000)
 
 
+@pytest.mark.heavy
 def test_a_region_that_gives_the_blocks_up_follows_the_hub_and_names_the_lost_payment(tmp_path):
     with union_in(tmp_path) as union:
         lose_hub(union)
@@ -118,6 +120,7 @@ def test_a_region_that_gives_the_blocks_up_follows_the_hub_and_names_the_lost_pa
         assert union.pay("beta", 11, *HUB).code == 0
 
 
+@pytest.mark.heavy
 def test_two_validators_that_have_both_lost_their_disks_get_the_blocks_back(tmp_path):
     seats = ("gamma", "delta")
     with union_in(tmp_path) as union:

@@ -88,6 +88,7 @@ def keep_as_0_10(name, amount_eur, *, is_sent, is_to_coast=False):
     return as_beta(keep)
 
 
+@pytest.mark.heavy
 def test_a_promoted_mirror_knows_the_keys(union):
     union.found()
     union.make_mirror()
@@ -119,6 +120,7 @@ def test_one_key_does_not_serve_both_a_transfer_and_a_payment_between_regions(un
     assert (union.balance_eur("beta"), union.balance_eur("alpha", "alpha", "coast")) == (3000, 7000)
 
 
+@pytest.mark.heavy
 def test_equal_payments_that_wait_for_validators_are_each_made_once(union):
     union.found(valley=MEMBERS)
     union.kill("gamma", "delta")
@@ -133,6 +135,7 @@ def test_equal_payments_that_wait_for_validators_are_each_made_once(union):
     assert "duplicate: an earlier transaction with the same key was carried out" in second_copy.err
 
 
+@pytest.mark.heavy
 def test_100_payments_that_start_at_once_all_succeed(union):
     union.found(hub=["alpha"], valley=MEMBERS)
     started_s = time.time()

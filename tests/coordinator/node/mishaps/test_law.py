@@ -232,7 +232,7 @@ MISHAPS = (
 )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(200))
 def test_each_confirmed_order_exists_exactly_once(seed, tmp_path):

@@ -43,6 +43,7 @@ def stop_mirror_after_a_block(union):
     union.kill("mirror")
 
 
+@pytest.mark.heavy
 def test_a_promotion_keeps_all_that_was_confirmed_while_the_mirror_was_off(union):
     assert union.transfer("beta", 500).code == 0
     union.kill("mirror")
@@ -63,6 +64,7 @@ def test_a_promotion_keeps_all_that_was_confirmed_while_the_mirror_was_off(union
     assert (union.balance_eur("mirror"), union.balance_eur("alpha", "alpha", "coast")) == (3500, 7000)
 
 
+@pytest.mark.heavy
 def test_no_way_confirms_a_final_order_that_the_mirror_lacks(union):
     stop_mirror_after_a_block(union)
     first = union.transfer("beta", 3000, "--key", "invoice-13")
@@ -117,6 +119,7 @@ def test_no_money_leaves_the_region_before_the_mirror_has_its_vote(union):
     assert union.balance_eur("alpha", "alpha", "coast") == 7000
 
 
+@pytest.mark.heavy
 def test_the_old_machine_confirms_nothing_after_a_promotion(union):
     assert union.transfer("beta", 500).code == 0
     union.cut_off("beta")
@@ -131,6 +134,7 @@ def test_the_old_machine_confirms_nothing_after_a_promotion(union):
     assert union.balance_eur("mirror") == 500
 
 
+@pytest.mark.heavy
 def test_a_mirror_that_is_ahead_is_neither_complete_nor_to_be_erased(union):
     shutil.copytree("beta", "image")
     assert union.transfer("beta", 3000).code == 0
@@ -187,6 +191,7 @@ def test_a_new_validator_key_needs_no_mirror(union):
     assert union.transfer("beta", 3000).code == 0
 
 
+@pytest.mark.heavy
 def test_the_only_validator_of_a_hub_pays_once_across_a_promotion(tmp_path):
     """The regions act on the hub's blocks at once, so the promoted mirror must get those from them."""
     with union_in(tmp_path) as union:

@@ -131,6 +131,7 @@ def test_an_emptied_folder_stops(union):
     assert union.balance_eur("beta") == 11
 
 
+@pytest.mark.heavy
 def test_a_late_proof_stops_a_node_that_has_passed_the_noted_block(union):
     union.found()
     shutil.copytree("beta", "image")

@@ -164,7 +164,7 @@ def test_only_lost_records_call_for_a_recovery(tmp_path):
         assert "gridaccord recover" in json.dumps(asyncio.run(_node(home)))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["10000"])
 @pytest.mark.parametrize("epoch_length", [10_000, 300])
 @simulated()
 def test_a_newcomer_is_told_when_its_seat_begins(tmp_path, epoch_length):

@@ -117,7 +117,7 @@ def figures_by_region(result):
 
 
 @pytest.mark.slow
-@pytest.mark.heavy(keep=["0"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("lane_mw", [3, 0])
 def test_all_consumers_of_a_run_share_the_start_of_a_unit_in_a_feeder(tmp_path, lane_mw):
     """The engine gives 9 MW at its own price of 40, so its start of 100 is uplift."""
@@ -145,7 +145,7 @@ def town_with_starts():
     return market.with_tables(**{"commitment/starts": starts, "commitment/units": rules})
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_uplift_of_a_street_reaches_the_consumers_of_another_region(tmp_path):
     market = town_with_starts()
     result = market.run(tmp_path)
@@ -192,7 +192,7 @@ def test_a_resource_in_a_feeder_holds_reserve_by_default_as_in_one_market(holder
         assert_frame_equal(getattr(bidding, frame), getattr(whole, frame), check_like=True, atol=1e-3, obj=frame)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["generator-commitment"])
 @pytest.mark.parametrize(("holder", "mode"), [("generator", "commitment"), ("battery", "day_ahead")])
 def test_a_run_holds_reserve_in_a_feeder_by_default(holder, mode, tmp_path):
     result = HOLDERS[holder]().with_keys(**{mode: True}).run(tmp_path)

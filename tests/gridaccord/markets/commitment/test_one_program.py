@@ -31,7 +31,7 @@ def test_both_stages_of_a_study_equal_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.sample(1, keep=[1, 17])
 @pytest.mark.parametrize("seed", range(20))
 def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
@@ -39,7 +39,7 @@ def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
     assert_law(market, stages_on_chains(market, tmp_path / "run"), features)
 
 
-@pytest.mark.heavy(keep=["4", "86"])
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("seed", [4, 18, 20, 23, 31, 44, 45, 47, 55, 59, 62, 68, 73, 74, 83, 86, 87, 90, 116])
 def test_regions_that_disclose_the_tangents_of_their_losses_sell_the_same_day(seed, monkeypatch):
     plan_privately(monkeypatch)
@@ -55,6 +55,7 @@ def test_zonal_prices_equal_one_program_without_the_grid(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
+@pytest.mark.heavy(keep=["1006", "1008", "1013", "1035", "1039", "1059"])
 @pytest.mark.sample(1, keep=[1001, 1006, 1008, 1013, 1035, 1039])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
@@ -62,7 +63,7 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["2001", "2002", "2101"])
 @pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2081, 2092, 2101, 2122])
 @pytest.mark.parametrize("seed", range(2000, 2200))
 def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
@@ -91,6 +92,7 @@ def test_losses_alone_start_no_unit_beside_the_plan():
     assert real_time.prices.min(axis=None) > 18
 
 
+@pytest.mark.heavy
 def test_a_link_sells_the_flow_at_which_its_losses_were_taken():
     """In the last hour, the link is not full. Any flow then seems optimal to a sale with marginal losses."""
     _, market = draw_market(2076, wider=["stated shares", "three regions"])
@@ -99,12 +101,14 @@ def test_a_link_sells_the_flow_at_which_its_losses_were_taken():
     assert {"day-ahead-loss-price", "day-ahead-loss-factors"}.isdisjoint(codes_of(result.diagnostics))
 
 
+@pytest.mark.heavy
 def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery():
     """Real time needs 77 W less of lignite than was sold."""
     features, market = draw_market(1019, wider=["feeder"])
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
+@pytest.mark.heavy(keep=["1000", "1002", "1033", "1039", "1059"])
 @pytest.mark.sample(1, keep=[1000, 1001, 1002, 1033, 1039, 1073])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
@@ -112,7 +116,7 @@ def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["1062", "1066"])
 @pytest.mark.sample(1, keep=[1055, 1062, 1066, 1070])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
@@ -125,7 +129,7 @@ def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):
         assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["2343"])
 @pytest.mark.sample(1, keep=[2327, 2328, 2341, 2343, 2352])
 @pytest.mark.parametrize("seed", range(2300, 2380))
 def test_the_plan_of_a_consortium_keeps_room_as_one_program_does(seed, monkeypatch):
@@ -137,6 +141,7 @@ def test_the_plan_of_a_consortium_keeps_room_as_one_program_does(seed, monkeypat
     assert_law(market, simulated_stages(market, key), features)
 
 
+@pytest.mark.heavy(keep=["1327"])
 @pytest.mark.parametrize("seed", [1218, 1301, 1327, 1378])
 def test_a_consortium_stores_energy_for_the_losses_and_prices_of_the_next_day(seed, monkeypatch):
     plan_privately(monkeypatch)
@@ -144,7 +149,7 @@ def test_a_consortium_stores_energy_for_the_losses_and_prices_of_the_next_day(se
     assert_law_for_rehearsed_losses(market, simulated_stages(market, "day_ahead"))
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["1111"])
 @pytest.mark.sample(1, keep=[1108, 1111])
 @pytest.mark.parametrize("seed", range(1100, 1130))
 def test_a_bidding_feeder_is_in_the_one_program_of_a_run(seed, tmp_path):

@@ -74,6 +74,7 @@ def test_a_feeder_keeps_the_rent_of_its_tie_line_in_both_stages(tmp_path):
     assert positions(result, "day_ahead_eur", "bought_back_eur") == {"load-grid": 90 * 70, "unit-coal": -70 * 70}
 
 
+@pytest.mark.heavy
 def test_each_reserve_is_paid_by_the_demand_in_its_area_for_what_a_street_can_deliver(tmp_path):
     """In the first hour, the engine has only 0.4 MW. The reserve `all` then costs 4, and 3 in the second hour."""
     result = run_like_study(town_with_reserves(actual=hourly({"available:engine": [0.4, 3]})), tmp_path)
@@ -86,6 +87,7 @@ def test_each_reserve_is_paid_by_the_demand_in_its_area_for_what_a_street_can_de
     assert [diagnostic.code for diagnostic in result.diagnostics] == ["undelivered-reserve"]
 
 
+@pytest.mark.heavy
 def test_a_street_without_positions_pays_for_reserve_by_its_scheduled_demand(tmp_path):
     reserves = {"commitment/reserves": rows(["required_mw"], all=[3])}
     reserves["commitment/reserve_offers"] = rows(["up_price"], wind=[1])
@@ -141,6 +143,7 @@ def test_a_lying_feeder_gets_no_more_than_its_award_and_its_ledger_shows_the_lie
     assert any("withheld pay for local" in str(failure) for failure in result.verification.failures)
 
 
+@pytest.mark.heavy
 def test_a_parent_pays_for_no_reserve_that_a_silent_feeder_holds(tmp_path):
     faults = [{"kind": "silent", "interval": 1, "region": "S"}]
     result = town_with_reserves().with_keys(day_ahead=True, faults=faults).run(tmp_path)

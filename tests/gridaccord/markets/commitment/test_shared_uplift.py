@@ -12,6 +12,7 @@ THREE_REGIONS = LINE | {"ac": ("a", "c", 0.1, 900)}
 SILENT_B = {"faults": [{"kind": "silent", "interval": 1, "region": "B"}], "market": {"step_s": 5}}
 
 
+@pytest.mark.heavy
 def test_regions_without_consumers_pass_on_their_uplift_and_their_surplus(tmp_path):
     """The region in the middle has no resources, so it never bills."""
     lines = {"am": ("a", "m", 0.1, 900), "mn": ("m", "n", 0.1, 900), "nb": ("n", "b", 0.1, 900)}
@@ -31,6 +32,7 @@ def test_the_importer_shares_the_start_of_the_exporters_plant(tmp_path):
     assert paid(study.side_payments) == {"gas": 4500, "load-a": -4500 / 11, "load-b": -45_000 / 11}
 
 
+@pytest.mark.heavy
 def test_joint_products_share_the_uplift_of_a_converter_by_their_value(tmp_path):
     """The plant starts for heat. It makes 4 MW at 20 and 24 MW at 33.33, so heat pays 10 of 11 parts."""
     converters = {"chp": ("gas", 100, {"a": 0.1, "heat": 0.6}), "boiler": ("gas", 20, {"heat": 0.9})}
@@ -47,6 +49,7 @@ def test_joint_products_share_the_uplift_of_a_converter_by_their_value(tmp_path)
     }
 
 
+@pytest.mark.heavy
 def test_a_suspended_schedule_counts_as_an_instruction(tmp_path):
     """Gas follows its plan of 40 MW at a price of 30. Suspended, B keeps its import, so 56 MW more get their cost."""
     units = {"hydro": unit("a", 0, 240, 30), "gas": unit("b", 40, 240, 80)}
@@ -57,6 +60,7 @@ def test_a_suspended_schedule_counts_as_an_instruction(tmp_path):
     assert max(result.tables["side_payments"]["amount_eur"].to_pylist()) == pytest.approx(2 * 40 * (80 - 30), abs=0.01)
 
 
+@pytest.mark.heavy(keep=["210"])
 @pytest.mark.parametrize("later_mw", [90, 210])
 def test_a_boiler_gains_nothing_from_a_suspension(tmp_path, later_mw):
     """Heat keeps its usual price of 30 / 0.9. Like all firm demand, it pays more for any gas that B needs."""

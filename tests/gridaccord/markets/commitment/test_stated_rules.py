@@ -129,7 +129,7 @@ def test_a_sweep_commits_and_sees_a_changed_start_cost(files, chains):
     assert costs(resume=True) == pytest.approx([COMMITTED_COST + 100, PLAIN_COST], abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["study"])
 @pytest.mark.parametrize("name", ["study", "run"])
 def test_plain_results_are_never_mixed_with_committed_ones(files, name):
     """Up to release 0.10.0, a scenario without the key stored what `commitment: false` stores."""

@@ -119,12 +119,14 @@ def test_ten_feeders_store_their_curtailed_power_for_the_evening_and_no_program_
     assert result.cost_errors["stores"] < 0.01
 
 
+@pytest.mark.heavy
 def test_the_answers_find_the_price_that_the_stores_themselves_make(lane, monkeypatch):
     """With idle stores, gas gives 0.16 MW in the last hour. Ten batteries with 0.3 MW more than replace it."""
     answered, _ = answered_and_joint(study(lane, 10, town(demand_mw=(50, 50, 100.1))), monkeypatch)
     assert answered.prices["town"].tolist() == pytest.approx([40, 40, 40], abs=0.01)
 
 
+@pytest.mark.heavy
 def test_the_stores_of_many_feeders_carry_energy_into_the_next_day(lane, monkeypatch):
     """The plan of the first day sees no later hour, so only the value of the last energy fills the batteries."""
     hours = pd.date_range("2030-06-21 22:00", periods=3, freq="h", tz="UTC")
@@ -168,7 +170,7 @@ def test_the_price_after_midnight_pays_for_the_energy_that_was_stored_before(lan
     assert result.prices["town"].tolist() == pytest.approx([40, 40, 40 / 0.81], abs=0.01)
 
 
-@pytest.mark.heavy(keep=["parts"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"part_days": 2}], ids=["whole", "parts"])
 def test_the_stated_error_covers_a_start_that_energy_from_an_earlier_day_could_save(lane, keys):
     """Coal lacks 0.16 MW in the fourth interval. It has room only in the first, whose plan does not see that far."""
@@ -181,7 +183,7 @@ def test_the_stated_error_covers_a_start_that_energy_from_an_earlier_day_could_s
     assert excess <= sum(result.cost_errors.values()) <= excess + 25
 
 
-@pytest.mark.heavy(keep=["whole"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"part_days": 2}], ids=["whole", "parts"])
 def test_the_stated_error_covers_energy_that_is_stored_for_a_later_day_in_vain(lane, keys):
     """A forecast without stores has gas at 120 in the last interval, but 0.06 MW from the batteries replace it."""
@@ -211,7 +213,7 @@ def test_an_answer_exports_only_what_its_true_losses_leave(lane, monkeypatch):
             assert export_mw == pytest.approx(arriving_mw, abs=2e-6)
 
 
-@pytest.mark.heavy(keep=["False"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("losses", [False, True])
 def test_ten_feeders_save_a_start(lane, losses, monkeypatch):
     """Without the batteries' 0.3 MW, coal lacks 0.16 MW in the last hour."""
@@ -221,7 +223,7 @@ def test_ten_feeders_save_a_start(lane, losses, monkeypatch):
     assert batteries(answered.dispatch).iloc[-1].sum() >= 0.16 - 1e-4
 
 
-@pytest.mark.heavy(keep=["100.6-30"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("peak_mw", "gas_mw"), [(100.35, 0), (100.6, 30)])
 def test_the_answers_correct_a_sketch_that_lacks_the_voltage_limit(lane, peak_mw, gas_mw, monkeypatch):
     """The sketch exports 0.74 MW in the last hour, but the voltages let only 0.4 MW out."""
@@ -242,7 +244,7 @@ def recorded(monkeypatch, kind, method):
     return called
 
 
-@pytest.mark.heavy(keep=["0.25-100.25-2"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("efficiency", "peak_mw", "search_count"), [(0.81, 100.6, 1), (0.25, 100.25, 2)])
 def test_a_sketch_knows_the_limit_of_export_and_learns_that_of_import(
     lane, efficiency, peak_mw, search_count, monkeypatch
@@ -275,7 +277,7 @@ def test_an_answer_does_not_depend_on_the_earlier_prices(lane, losses, monkeypat
         assert later == pytest.approx(first, abs=0.005)
 
 
-@pytest.mark.heavy(keep=["committed"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}], ids=["plain", "committed"])
 def test_a_battery_above_the_feeders_answers_too(lane, keys, monkeypatch):
     """Coal lacks 5.16 MW in the last hour. The lanes give 0.3 MW, and the town's battery sets the price: 40 / 0.8."""
@@ -293,6 +295,7 @@ def test_a_battery_above_the_feeders_answers_too(lane, keys, monkeypatch):
     assert answered.prices["town"].tolist() == pytest.approx([40, 40, 50], abs=0.01)
 
 
+@pytest.mark.heavy
 def test_a_run_saves_the_start_too(lane, tmp_path, monkeypatch):
     monkeypatch.setattr(feeder_plans, "_LEAST_FEEDERS", 2)
     keys = {"commitment": True, "organizations": 1, "devices": {"meters": 20, "flexible_share": 0}}

@@ -82,7 +82,7 @@ def test_direct_clearing_equals_the_coupling(kind):
     assert_equal(kind, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2, 30))
 def test_direct_clearing_equals_the_coupling_in_more_markets(seed):

@@ -44,6 +44,7 @@ def in_a_tree():
     )
 
 
+@pytest.mark.heavy
 def test_groups_share_the_demand_between_such_offers_too(tmp_path):
     study = with_losses(52.5, 10).with_keys(groups=2).study().simulate()
     assert study.flows["ns"].tolist() == pytest.approx([48.78] * 2, abs=0.02)
@@ -54,6 +55,7 @@ def test_groups_share_the_demand_between_such_offers_too(tmp_path):
     assert not run.warnings
 
 
+@pytest.mark.heavy
 def test_a_feeder_with_voltage_limits_shares_the_demand_in_groups_too(tmp_path):
     """The engine at 52 runs until the lane's marginal losses have fallen to 4 % of the grid's price of 50."""
     market = lane(tmp_path, 1, 0.9).with_keys(losses=True)
@@ -74,6 +76,7 @@ def test_a_feeder_with_voltage_limits_shares_the_demand_in_groups_too(tmp_path):
     assert outcome.price[:3] == pytest.approx([50, 52, 52], abs=0.005)
 
 
+@pytest.mark.heavy
 def test_groups_on_chains_without_the_rule_verify_and_get_a_warning(monkeypatch, tmp_path):
     """Without the curvature of losses, the market takes all or nothing."""
     monkeypatch.setattr(Rule.CURVED_GROUPS, "since", 11)

@@ -49,6 +49,7 @@ def test_wind_serves_only_the_demand_and_its_losses(cost, way, tmp_path):
     assert_each_hour(result.prices, {"a": cost, "b": cost / 0.9})
 
 
+@pytest.mark.heavy(keep=["study", "coupled"])
 @pytest.mark.parametrize("way", WAYS)
 def test_a_link_does_not_burn_a_surplus(way, tmp_path):
     series = {"demand:a": [10, 10], "demand:b": 9, "must_take:river": 25}
@@ -57,6 +58,7 @@ def test_a_link_does_not_burn_a_surplus(way, tmp_path):
     assert_each_hour(result.prices, {"a": -10_000})
 
 
+@pytest.mark.heavy(keep=["study", "coupled"])
 @pytest.mark.parametrize("way", WAYS)
 def test_the_weaker_direction_gets_its_turn_if_the_stronger_one_is_useless(way, tmp_path):
     """Most waste is at a, but only the 2 MW that b has to spare are worth sending."""
@@ -66,6 +68,7 @@ def test_the_weaker_direction_gets_its_turn_if_the_stronger_one_is_useless(way, 
     assert_each_hour(result.prices, {"a": -10, "b": -9})
 
 
+@pytest.mark.heavy(keep=["False-study", "False-coupled", "False-run", "True-study", "True-coupled"])
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("day_ahead", [False, True])
 def test_a_link_to_an_idle_island_carries_nothing(day_ahead, way, tmp_path):

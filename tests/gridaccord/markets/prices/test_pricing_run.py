@@ -56,6 +56,7 @@ def test_a_consortium_counts_the_rounded_loads_of_all_regions_in_its_sale(sizes,
     assert result.day_ahead_prices["b"].tolist() == pytest.approx([price] * 2)
 
 
+@pytest.mark.heavy
 def test_chains_accept_a_sale_whose_price_ignores_rounded_loads(tmp_path):
     market = street(130).with_keys(day_ahead=True, organizations=1, devices={"flexible_share": 0, "meters": 132})
     run = market.study().run(output=tmp_path / "run", in_process=True)
@@ -139,6 +140,7 @@ def test_stores_just_inside_a_limit_regret_nothing(seed, keys, way, tmp_path):
         assert lost[name] < 0.18 * store.discharge_mw
 
 
+@pytest.mark.heavy(keep=["keys0-study", "keys1-study"])
 @pytest.mark.parametrize(
     ("keys", "way"), [({}, "study"), ({"bid_in_parent": ["town"]}, "study"), ({"bid_in_parent": ["town"]}, "run")]
 )

@@ -83,7 +83,7 @@ def test_a_plan_starts_a_unit_for_the_room(study, stages):
     assert_secured(study(tables, "unit-engine", **stages).simulate(), [310], [50])
 
 
-@pytest.mark.heavy(keep=["{'day_ahead': True}"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
     keys = {"organizations": 1, "devices": {"meters": 6, "flexible_share": 0}}
@@ -93,9 +93,7 @@ def test_chains_secure_the_loss_of_each_interval(study, tmp_path, stages):
     assert {*pd.read_parquet(run.folder / "tables/flows.parquet").branch} == {"line", "cable"}
 
 
-@pytest.mark.heavy(
-    keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False", "{'day_ahead': True}-True"]
-)
+@pytest.mark.heavy(keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False"])
 @pytest.mark.parametrize("on_chains", [False, True])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 def test_a_feeder_keeps_its_own_cable_within_its_rating(study, tmp_path, stages, on_chains):
@@ -114,6 +112,7 @@ def test_a_feeder_keeps_its_own_cable_within_its_rating(study, tmp_path, stages,
     assert on_chains or result.lmp["lane"].item() == pytest.approx(90, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("on_chains", [False, True])
 def test_each_level_above_a_street_secures_its_loss(tmp_path, on_chains):
     """As before, but the engine lies in a street. Hydro keeps its room too, so it makes 340 MW."""
@@ -187,9 +186,7 @@ SPUR = LANE | {
 """The engine hangs on a spur. Without that, the cable would carry 60 MW. It bears 50, so the diesel makes 10 MW."""
 
 
-@pytest.mark.heavy(
-    keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False", "{'day_ahead': True}-True"]
-)
+@pytest.mark.heavy(keep=["{}-False", "{'commitment': True}-False", "{'day_ahead': True}-False"])
 @pytest.mark.parametrize(
     ("stages", "on_chains"), [*((stages, False) for stages in STAGES), (STAGES[0], True), (STAGES[2], True)], ids=str
 )
@@ -241,6 +238,7 @@ def test_a_parent_keeps_no_room_for_an_empty_store(tmp_path, way):
     assert_secured(result, [370], [20])
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("on_chains", [False, True])
 def test_no_level_above_a_street_keeps_room_for_its_empty_store(tmp_path, on_chains):
     """The cable bears 70 MW. It could not bring the lane's 50 MW and another 40 for the store."""
@@ -253,6 +251,7 @@ def test_no_level_above_a_street_keeps_room_for_its_empty_store(tmp_path, on_cha
     assert_secured(result, [370], [20])
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("on_chains", [False, True])
 def test_feeders_at_one_head_get_room_for_the_largest_offer(tmp_path, on_chains):
     """The engine lies in a second feeder, and a third one has nothing that could fail."""

@@ -56,6 +56,7 @@ def test_the_sold_room_is_that_for_the_loss_of_the_plan(tmp_path):
     assert_shared(result, 30 * 20 + (30 * 40 - 30 * 20) + (30 * 20 + 30 * 20))
 
 
+@pytest.mark.heavy
 def test_demand_pays_for_the_room_of_a_share_that_has_grown(tmp_path):
     """Hydro has sold room for half the engine's 40 MW: free with 280 MW, then at 30. Without oil, it keeps all 40."""
     tables = LANE | {
@@ -103,6 +104,7 @@ def test_demand_pays_for_no_room_that_is_missing(tmp_path, keys):
     assert_shared(ga.Study(written(tmp_path / "case", tables), **KEYS, **keys).simulate(), 2500 * 30)
 
 
+@pytest.mark.heavy
 def test_the_surplus_from_losses_pays_for_the_room_too(tmp_path):
     tables = THREE_LOADS | {"branches": LANE["branches"].replace(",0,0.1", ",0.002,0.1")}
     result = on_both(tmp_path, tables, losses=True)
@@ -110,6 +112,7 @@ def test_the_surplus_from_losses_pays_for_the_room_too(tmp_path):
     assert result.totals["operator_surplus"] == pytest.approx(0, abs=0.1)
 
 
+@pytest.mark.heavy
 def test_demand_pays_for_the_room_that_a_derated_responder_still_holds(tmp_path):
     """Hydro has sold 410 MW, and room for 40. Derated, it returns that 1,200, and holds back its 20 MW at 2,500."""
     tables = THREE_LOADS | {
@@ -120,6 +123,7 @@ def test_demand_pays_for_the_room_that_a_derated_responder_still_holds(tmp_path)
     assert_shared(on_both(tmp_path, tables, day_ahead=True), 1200 + 2500 * 20)
 
 
+@pytest.mark.heavy
 def test_the_demand_of_a_region_that_clears_alone_pays_for_the_sold_room(tmp_path, monkeypatch):
     """The only region has sold room for 40 MW at 30 in both hours, and pays its positions without the hub too."""
     tables = LANE | {"buses": LANE["buses"].replace("hills", "coast"), "series": hours("demand:south", 600, 600)}

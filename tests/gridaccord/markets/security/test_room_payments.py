@@ -81,6 +81,7 @@ def test_chains_pay_as_a_study_does(tmp_path, case, stages):
     assert result.profits["hydro"].tolist() == pytest.approx([hydro], abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_change_in_real_time_leaves_no_region_a_deficit(tmp_path):
     """Hydro replaces 50 MW of coal, both at 30. The coast imports them at 60, and gets back 30 for the room."""
     tables = TOWN | {"series": hours("available:coal", 200), "actual": hours("available:coal", 150)}
@@ -98,7 +99,7 @@ def settled_in_two_stages(tmp_path, tables, outage="unit-coal"):
     return result.profits.iloc[0][["hydro", "coal"]].tolist()
 
 
-@pytest.mark.heavy(keep=["two regions", "link"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("case", ["one region", "two regions", "link"])
 def test_real_time_pays_for_room_that_gets_scarce_only_then(tmp_path, case):
     """A day ahead, hydro sells 100 MW at 30, and room for coal's 200 MW at 0. Then demand rises, and coal has 150 MW.
@@ -111,12 +112,13 @@ def test_real_time_pays_for_room_that_gets_scarce_only_then(tmp_path, case):
     assert settled_in_two_stages(tmp_path, tables, outage) == pytest.approx([30 * 150, 10 * 150], abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_derated_responder_buys_back_the_room_that_it_has_lost(tmp_path):
     tables = TOWN | {"series": hours("available:hydro", 450), "actual": hours("available:hydro", 400)}
     assert settled_in_two_stages(tmp_path, tables) == pytest.approx([30 * 450 - 30 * 50, 2000], abs=0.1)
 
 
-@pytest.mark.heavy(keep=["20"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("gas_mw", [0, 20])
 def test_lost_room_that_has_earned_nothing_costs_nothing(tmp_path, gas_mw):
     """Idle gas is the only responder. With 20 MW, it lacks 80 MW for coal, and room has its penalty of 2,500."""
@@ -130,7 +132,7 @@ def test_lost_room_that_has_earned_nothing_costs_nothing(tmp_path, gas_mw):
     assert result.totals["operator_deficit"] == pytest.approx(0, abs=0.1)
 
 
-@pytest.mark.heavy(keep=["400-12000-4500"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("hydro_mw", "profit", "deficit"), [(400, 12_000, 4500), (220, 3900, 18_000)])
 def test_lost_room_costs_at_most_what_it_has_earned(tmp_path, hydro_mw, profit, deficit):
     """Hydro has sold 250 MW at 30, and got 30 * 450 for its room. Then oil sets an LMP of 150, and room costs 120.
@@ -149,7 +151,7 @@ def test_lost_room_costs_at_most_what_it_has_earned(tmp_path, hydro_mw, profit, 
     assert result.totals["operator_deficit"] == pytest.approx(2 * deficit, abs=0.1)
 
 
-@pytest.mark.heavy(keep=["line"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("line", ["line", "spur"])
 def test_real_time_pays_for_further_room_for_the_loss_of_a_line(tmp_path, line):
     """Coal lies behind both lines. A day ahead, hydro has sold 100 MW, and room for the 200 MW on them."""
@@ -163,6 +165,7 @@ def test_real_time_pays_for_further_room_for_the_loss_of_a_line(tmp_path, line):
     assert settled_in_two_stages(tmp_path, TOWN | tables, line) == pytest.approx([30 * 150, 10 * 150], abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_responder_that_fails_forfeits_the_room_above_its_position(tmp_path):
     """Hydro has sold its power at 30, and keeps 30 on each of these MW for its room. It buys them back at 60."""
     tables = TOWN | {
@@ -203,7 +206,7 @@ BEHIND_A_SPUR = {
 """The share of the idle quarry is lost with coal."""
 
 
-@pytest.mark.heavy(keep=["two regions"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("changes", "outage"),
     [({}, "unit-coal"), ({"buses": ONE_REGION["buses"]}, "unit-coal"), (BEHIND_A_SPUR, "spur")],
@@ -220,6 +223,7 @@ def test_real_time_pays_for_the_room_of_a_share_that_has_grown(tmp_path, changes
     assert result.regions["congestion_rent"]["coast"].tolist() == pytest.approx([-30 * 100] * 2, abs=0.1)
 
 
+@pytest.mark.heavy
 def test_the_report_names_sold_room_that_follows_other_shares(tmp_path, monkeypatch):
     def halve_the_share_of_oil(agent, sold):
         shares = {terminal: share // 2 if "oil" in terminal else share for terminal, share in sold.shares.items()}
@@ -235,6 +239,7 @@ def test_the_report_names_sold_room_that_follows_other_shares(tmp_path, monkeypa
     ] * 2
 
 
+@pytest.mark.heavy
 def test_a_share_that_has_shrunk_sells_no_room_twice(tmp_path):
     """Hydro has sold all its 450 MW, as power or room. Oil then frees 100 MW, whose rent goes to the operator."""
     tables = WITH_OIL | {"series": hours(OIL_COLUMNS, "600,0"), "actual": hours(OIL_COLUMNS, "600,900")}

@@ -48,7 +48,7 @@ If oil fails with coal, hydro has sold all its 450 MW at 30, as power or as room
 """
 
 
-@pytest.mark.heavy(keep=["unit", "unit of the excluded region"])
+@pytest.mark.heavy(keep=["unit of the excluded region"])
 @pytest.mark.parametrize("case", EXCLUSIONS)
 def test_a_responder_earns_the_room_that_it_takes_over_from_an_excluded_region(tmp_path, case):
     coal_bus, outage, middle_mw, south_mw, due = EXCLUSIONS[case]
@@ -93,7 +93,7 @@ def test_the_room_for_an_excluded_unit_was_sold_for_its_position_in_that_hour(tm
     assert paid_for_room(run) == pytest.approx(30 * (450 - 348 - 60), abs=0.1)
 
 
-@pytest.mark.heavy(keep=["coast"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("area", ["coast", "plain"])
 def test_a_responder_earns_the_room_that_it_takes_over_after_the_grid_splits(tmp_path, area):
     """Hydro has sold 348 MW, and room for half of coal. The cable to oil then fails, in or between the regions."""
@@ -127,6 +127,7 @@ HILLS = ["hydro,north,0,450,1", "gas,north,0,400,0"]
 OIL = "oil,south,0,900,1"
 
 
+@pytest.mark.heavy
 def test_a_region_that_has_planned_alone_has_sold_the_room_for_its_whole_loss(tmp_path, monkeypatch):
     """Hydro has sold 250 MW, and room for all of coal. Oil then frees 100 MW, which hydro sells only as power."""
     units = [*HILLS, "coal,north,0,200,0"]
@@ -150,6 +151,7 @@ def test_a_region_that_has_planned_alone_has_sold_no_room_for_others(tmp_path, m
     assert paid_for_room(run) == pytest.approx(2 * 30 * (450 + 450 - 250), abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_region_that_has_planned_alone_has_sold_the_flow_between_its_boundary_buses(tmp_path, monkeypatch):
     """Coal lies behind a spur with tie-lines at both ends. Hydro has sold 250 MW, and room for the spur's 200 MW."""
     buses = ["north,hills,600", "mine,hills,0"]

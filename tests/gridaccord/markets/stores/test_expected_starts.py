@@ -51,7 +51,7 @@ def test_the_lake_serves_the_hour_in_which_it_saves_most(first_demand_mw, start_
 
 
 @pytest.mark.slow
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["9"])
 @pytest.mark.sample(1, keep=[9, 14])
 @pytest.mark.parametrize("seed", range(30))
 def test_a_tiny_forecast_error_has_a_tiny_cost(seed):

@@ -124,7 +124,7 @@ def test_the_wish_for_full_stores_is_no_congestion(coupled):
     assert store_market(5).study().simulate(coupled=coupled).totals["congested_hours"] == 1
 
 
-@pytest.mark.heavy(keep=["True-28"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("has_budget", "part_days"), [(False, None), (False, 7), (True, None), (True, 28)])
 def test_one_program_gives_the_cycles_the_dispatch_and_the_prices(has_budget, part_days, monkeypatch):
     network = seasonal_network(1, days=28, step_h=12, buses=2)

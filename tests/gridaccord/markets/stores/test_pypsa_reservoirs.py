@@ -94,6 +94,7 @@ def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours(couple
     assert result.prices["town"].tolist() == pytest.approx([10_000] * 8)
 
 
+@pytest.mark.heavy
 def test_a_shortage_of_energy_has_the_price_of_lost_load_on_chains(tmp_path):
     network = town(periods=4)
     network.add("Generator", "gas", bus="town", p_nom=60, marginal_cost=50)

@@ -33,7 +33,7 @@ def test_stores_do_not_herd(seed):
     assert check_saving(feeder_day(seed)) or seed != 8
 
 
-@pytest.mark.heavy(keep=["10-commitment", "10-day_ahead", "14-day_ahead"])
+@pytest.mark.heavy(keep=["10-commitment", "10-day_ahead", "14-commitment"])
 @pytest.mark.sample(2, keep=[10, 14])
 @pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
 @pytest.mark.parametrize("seed", range(30))

@@ -110,7 +110,7 @@ MARKETS = {
 
 
 @pytest.mark.slow
-@pytest.mark.heavy(keep=["bidding", "two feeders"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", MARKETS)
 def test_the_roof_gives_what_each_position_of_the_switches_allows(tmp_path, name):
     """The ring takes all of the roof's power. Only then does the roof get the station's price, less its losses."""
@@ -141,7 +141,7 @@ def test_a_series_of_ratings_limits_the_current_on_chains(tmp_path, name):
     assert run.dispatch["roof"].tolist() == pytest.approx([export_mw(FEED_PU + LONG_PU), 0.02 * voltage_pu], abs=5e-6)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_line_of_a_feeder_can_fail(tmp_path):
     fault = {"kind": "line_outage", "interval": 1, "region": "lane", "line": "long"}
     run = verified(study_of(lane(), {"switch": [1, 1]}, faults=[fault], **BIDS), tmp_path)

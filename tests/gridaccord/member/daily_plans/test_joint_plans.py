@@ -180,7 +180,7 @@ def test_a_sale_with_losses_passes_the_checks_of_both_chains(tmp_path):
     assert_ledgers_verify(live)
 
 
-@pytest.mark.heavy(keep=["False"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_plant", [True, False])
 def test_the_houses_of_a_feeder_pay_the_day_ahead_price_and_their_reserve(tmp_path, has_plant):
     """The day has expected a price of 90 or more in the third hour. The town then needs less, and hydro sets 50."""
@@ -222,6 +222,7 @@ def test_a_plan_says_that_a_feeder_has_registered_without_prices(tmp_path):
         assert "another choice of the day-ahead market" in raised("resource-not-planned", town.diagnostics)
 
 
+@pytest.mark.heavy
 def test_gateways_plan_the_day_again_when_the_plant_of_a_feeder_fails(tmp_path):
     with village(tmp_path, county()) as live:
         for region in ("village", *REGIONS):
@@ -320,6 +321,7 @@ def test_a_parent_only_starts_and_stops_units_in_open_intervals_that_the_feeder_
         assert taken == [for_market("unit-diesel", 1, 2), for_market("unit-diesel", 3, 4)]
 
 
+@pytest.mark.heavy
 def test_a_new_plan_begins_late_enough_for_the_gate_of_a_feeder(tmp_path):
     with village(tmp_path, county() | PEAK, opening_s=300) as live:
         for region in ("village", *REGIONS):

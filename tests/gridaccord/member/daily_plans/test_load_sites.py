@@ -79,6 +79,7 @@ def check_verifies(live):
         assert table_rows(read_run(live.programs.home(organization)))["prices"]
 
 
+@pytest.mark.heavy
 def test_the_order_of_registration_does_not_change_the_prices(tmp_path):
     """The terms give only the square a site. The yard gets a store later, and the square a second load."""
     offers = TOWN | {"load-yard": Curve(-100_000, ())}

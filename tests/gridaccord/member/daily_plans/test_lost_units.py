@@ -97,7 +97,7 @@ def test_a_consortium_without_stated_shares_is_refused(tmp_path):
         pass
 
 
-@pytest.mark.heavy(keep=["True"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("is_priced", [False, True])
 def test_real_time_counts_on_no_more_than_the_declared_power_of_a_responder(tmp_path, is_priced):
     """With 0.8 of its 3 MW, hydro can replace only 0.8 MW of the engine. So the turbine serves the other 0.7 MW."""

@@ -72,6 +72,7 @@ def test_a_released_unit_lets_another_region_start_one_and_both_parts_of_the_day
     assert not [failure for check in checks.checks for failure in check.failures]
 
 
+@pytest.mark.heavy
 def test_a_sold_day_keeps_its_positions_and_its_units_follow_a_change_of_the_grid(tmp_path):
     with pilot(tmp_path, CALM) as live:
         sold = with_plans(live, is_priced=True)
@@ -85,6 +86,7 @@ def test_a_sold_day_keeps_its_positions_and_its_units_follow_a_change_of_the_gri
         assert not live.alerts()
 
 
+@pytest.mark.heavy
 def test_a_unit_that_has_sold_and_offers_nothing_is_replaced(tmp_path):
     with pilot(tmp_path, CALM | PLANNED_HYDRO) as live:
         with_plans(live, is_priced=True)

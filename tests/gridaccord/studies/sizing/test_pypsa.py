@@ -68,7 +68,7 @@ def random_network(seed):
     return network
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["15"])
 @pytest.mark.sample(1, keep=[0, 15])
 @pytest.mark.parametrize("seed", range(30))
 def test_the_least_cost_is_that_of_pypsa(seed):

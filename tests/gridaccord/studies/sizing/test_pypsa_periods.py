@@ -76,7 +76,7 @@ def random_network(seed):
     return network
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(1, keep=[1, 8])
 @pytest.mark.parametrize("seed", range(12))
 def test_the_least_cost_is_that_of_pypsa(seed):
