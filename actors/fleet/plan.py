@@ -276,6 +276,7 @@ class Target(NamedTuple):
 
     With losses or voltages, the market may miss the power by `tolerance_w`.
     The store `meets_feeder_rows` if a voltage or a current limits it in some interval of its plan.
+    Behind such a limit, the market may miss the price by `tolerance_micro_per_mwh`.
 
     If the plan knows that a strategy will add `mark_up_micro_per_mwh`, the price lacks that amount.
     Runs store a target as a list, so `until_bound` and `unplanned_w` of earlier releases keep their places.
@@ -294,6 +295,7 @@ class Target(NamedTuple):
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
     unplanned_w: int = 0
+    tolerance_micro_per_mwh: int = 0
 
 
 class Handover(NamedTuple):

@@ -16,7 +16,7 @@ guess would set the prices of a feeder that has no remedy.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import chain
@@ -45,6 +45,7 @@ from topology.ac.feeder_rows import (
     largest_scale,
     nearby_rows,
     next_rows,
+    slope_tolerance,
 )
 from topology.ac.feeder_state import BusPower, Tracker
 from topology.ac.newton import NoSolutionError
@@ -64,11 +65,13 @@ class FeederRows(NamedTuple):
 
     `bus` has the position of each bus besides the head. `line` has that of each branch, or -1 if it is not there.
     The set points among the `settings` are chosen before the first rows, and then stay.
+    The rows of a market with losses have slopes at held losses, as in `topology.ac.feeder_rows`.
     """
 
     feeder: Feeder
     bus: IntArray
     line: IntArray
+    holds_losses: bool
     rows: tuple[Row, ...] = ()
     passes: int = 0
     witness: Witness | None = None
@@ -96,6 +99,15 @@ class FeederRows(NamedTuple):
         is_there, size = self.line >= 0, len(self.feeder.bus_ids)
         out_w, in_w = (np.bincount(end[is_there], flow_w[self.line[is_there]], size) for end in self.feeder.ends)
         return np.asarray(out_w - in_w, dtype=np.float64)
+
+    def under(self, rules: MarketRules) -> FeederRows:
+        """Return the feeder with the kind of slopes that these rules allow."""
+        return self if rules.may_hold_losses else self._replace(holds_losses=False)
+
+    def point(self, tracker: Tracker, power: BusPower, flow_w: FloatArray | IntArray, rules: MarketRules) -> Point:
+        """Return a dispatch as the rows see it. Raises NoSolutionError."""
+        tolerance_w = partial(_row_tolerance_w, rules)
+        return Point(tracker, power, self.net_w(flow_w), tolerance_w, holds_losses=self.holds_losses)
 
     def _has_settings(self) -> bool:
         notches, reactive_var = self.settings
@@ -219,14 +231,15 @@ class Voltages(Limits):
     """True in a market that begins near its optimum. New slopes in each pass would only make its dispatch swing."""
 
     @staticmethod
-    def none_yet(feeders: Iterable[Feeder], bus_ids: Sequence[str], line_ids: Sequence[str]) -> Voltages:
-        """Return the first pass, which has no rows. A head may be missing among the buses, and so may its branches."""
-        bus, line = ({name: place for place, name in enumerate(ids)} for ids in (bus_ids, line_ids))
+    def none_yet(feeders: Iterable[Feeder], network: DcNetwork) -> Voltages:
+        """Return the first pass, which has no rows. The network may lack a head, and its branches."""
+        bus, line = ({name: place for place, name in enumerate(ids)} for ids in (network.bus_ids, network.branch_ids))
         placed = (
             FeederRows(
                 one,
                 np.array([bus[name] for name in one.bus_ids[1:]], dtype=np.int64),
                 np.array([line.get(name, -1) for name in one.branch_ids], dtype=np.int64),
+                holds_losses=network.resistance is not None,
             )
             for one in feeders
         )
@@ -234,7 +247,7 @@ class Voltages(Limits):
 
     @classmethod
     def first(cls, network: DcNetwork) -> Voltages | None:
-        return cls.none_yet(network.feeders, network.bus_ids, network.branch_ids) if network.feeders else None
+        return cls.none_yet(network.feeders, network) if network.feeders else None
 
     @classmethod
     def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
@@ -257,6 +270,13 @@ class Voltages(Limits):
             # Each pass may miss a bound by a quarter of the margin that a proof allows.
             np.maximum.at(tolerance_w, placed.bus, row.scale * nominal / (2 << MARGIN_BITS) / slopes)
         return tolerance_w
+
+    def price_tolerance(self, shadow_price: FloatArray, bus_count: int) -> FloatArray:
+        """Return how far the LMP of each bus may be from the true one, because the slopes of final rows may be off."""
+        tolerance = np.zeros(bus_count)
+        for (placed, _), price in zip(self.rows, shadow_price.tolist(), strict=True):
+            tolerance[placed.bus] += abs(price) * slope_tolerance(0) / (2 << SLOPE_BITS)
+        return tolerance
 
     def at(self, operation: Operation) -> Voltages:
         return replace(self, dispatch=FeederDispatch(operation))
@@ -326,8 +346,9 @@ class Voltages(Limits):
         follows_plan = bool(rules.most_miss_w and self.dispatch and self.dispatch.has_anchors)
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
+            one = one.under(rules)
             power = self._with_set_points(tracker, one)
-            point = Point(tracker, power, one.net_w(flow_w), partial(_row_tolerance_w, rules))
+            point = one.point(tracker, power, flow_w, rules)
             following = next_rows(
                 point, one.rows, one.passes, one.trend, keeps_slopes=self.is_restarted, follows_plan=follows_plan
             )
@@ -354,13 +375,13 @@ class Voltages(Limits):
         if not bounds.size:
             return placed
         # A region withdraws its rows only by stating others. So one row stays, with the limit that always holds.
-        rows = Point(Tracker(placed.feeder), point.power, placed.net_w(flow_w)).rows(bounds)
-        return FeederRows(placed.feeder, placed.bus, placed.line, tuple(rows), waives_guess=True)
+        rows = placed.point(Tracker(placed.feeder), point.power, flow_w, rules).rows(bounds)
+        return FeederRows(*placed[:4], tuple(rows), waives_guess=True)
 
     def restarted(self) -> Voltages:
         """Return the first pass of a similar market. It keeps the rows that no control or waived guess has shaped."""
         feeders = tuple(
-            FeederRows(*placed[:3], () if placed.feeder.has_controls or placed.waives_guess else placed.rows)
+            FeederRows(*placed[:4], () if placed.feeder.has_controls or placed.waives_guess else placed.rows)
             for placed in self.feeders
         )
         nothing = np.zeros(sum(len(placed.rows) for placed in feeders), dtype=np.int64)
@@ -375,9 +396,8 @@ class Voltages(Limits):
         violation_w: list[int] = []
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
-            point = Point(
-                tracker, self._with_set_points(tracker, one), one.net_w(flow_w), partial(_row_tolerance_w, rules)
-            )
+            one = one.under(rules)
+            point = one.point(tracker, self._with_set_points(tracker, one), flow_w, rules)
             kept = [(row, row_w) for row, row_w in zip(one.rows, of_rows, strict=False) if point.is_near(row)]
             added = nearby_rows(point, one.rows)
             violation_w.extend([row_w for _, row_w in kept] + [0] * len(added))
@@ -396,7 +416,7 @@ class Voltages(Limits):
             rows = tuple(row for row in one.rows if next(stays))
             power = self._with_set_points(tracker, one)
             tracker.solution(power)
-            witness = witness_of(tracker, power, rows, tracker.settings)
+            witness = witness_of(tracker, power, rows, tracker.settings, holds_losses=one.holds_losses)
             return one._replace(rows=rows, witness=witness, settings=tracker.settings)
 
         return Voltages(self._solving(step), self.shadow_price[is_kept], self.violation_w[is_kept], self.dispatch)
@@ -406,7 +426,7 @@ class Voltages(Limits):
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             assert one.witness is not None, "the voltages are stated"
-            found = witness_of(tracker, self._power_of(one), one.rows, one.settings)
+            found = witness_of(tracker, self._power_of(one), one.rows, one.settings, holds_losses=one.holds_losses)
             return one._replace(witness=found._replace(voltage_pu=one.witness.voltage_pu))
 
         return replace(self, feeders=self._solving(step))
@@ -421,7 +441,11 @@ class Voltages(Limits):
         parts, placed = list(parts), {one.feeder.name: one for one in self.feeders}
         feeders = (
             placed[own.feeder.name]._replace(
-                rows=own.rows, passes=own.passes, witness=own.witness, settings=own.settings
+                holds_losses=own.holds_losses,
+                rows=own.rows,
+                passes=own.passes,
+                witness=own.witness,
+                settings=own.settings,
             )
             for part in parts
             for own in part.feeders
@@ -506,7 +530,7 @@ class Voltages(Limits):
         return {inverter.resource: var for inverter, var in self._inverters() if inverter.control is Control.RANGE}
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
-        true = self.none_yet(network.feeders, network.bus_ids, network.branch_ids).feeders
+        true = self.none_yet(network.feeders, network).feeders
         ordered = (sorted(feeders, key=lambda one: one.feeder.name) for feeders in (true, self.feeders))
         if len(true) != len(self.feeders) or not all(map(_is_same, *ordered)):
             raise CertificateError("shape", "voltages", "the feeders are not those of the problem")
@@ -533,7 +557,7 @@ class Voltages(Limits):
         outcomes = zip((self.bounds_w()[1] - self.values(flow_w)).tolist(), self.violation_w.tolist(), strict=True)
         for one in self.feeders:
             assert one.witness is not None, "the feeder is well formed"
-            proof = Proof(one.limited, self._power_of(one), one.witness, one.settings)
+            proof = Proof(one.limited, self._power_of(one), one.witness, one.settings, holds_losses=one.holds_losses)
             yield from chain(proof.faults_of_voltages(), proof.faults_of_settings(), proof.faults_of_bounds(one.rows))
             for (number, row), (slack_w, violation_w) in zip(enumerate(one.rows), outcomes, strict=False):
                 yield from proof.faults_of_row(number, row, slack_w, one.passes)

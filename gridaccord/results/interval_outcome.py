@@ -155,7 +155,7 @@ def stated_voltages(network: DcNetwork, schedules: Iterable[Schedule]) -> Voltag
     feeders = [one for one in network.feeders if one.bus_ids[1] in stated]
     if not feeders:
         return None
-    placed = Voltages.none_yet(feeders, network.bus_ids, network.branch_ids).feeders
+    placed = Voltages.none_yet(feeders, network).feeders
     rows = [row for one in feeders for row in stated[one.bus_ids[1]].rows]
     outcome = integers(row.shadow_price for row in rows), integers(row.violation_w for row in rows)
     return Voltages(tuple(_with_stated(one, stated[one.feeder.bus_ids[1]]) for one in placed), *outcome)
@@ -166,7 +166,7 @@ def _with_stated(own: FeederRows, stated: FeederVoltages) -> FeederRows:
     voltage_pu = np.array([stated.real_pu, stated.imaginary_pu], dtype=np.int64)
     slopes = np.zeros((2, len(rows), len(stated.real_pu)), dtype=np.int64)
     found = own._replace(rows=rows, passes=stated.passes, witness=Witness(voltage_pu, slopes, slopes[:, :, 0]))
-    found = found._replace(settings=Settings(stated.notches, stated.reactive_var))
+    found = found._replace(settings=Settings(stated.notches, stated.reactive_var), holds_losses=stated.holds_losses)
     if not found.is_well_formed():
         raise RunError(f"{own.feeder.name}: the voltages in a schedule do not fit it; restore its region's grid file")
     return found

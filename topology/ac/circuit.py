@@ -15,7 +15,7 @@ from functools import cached_property
 import numpy as np
 import scipy.sparse as sp
 
-from topology.arrays import ComplexArray, IntArray
+from topology.arrays import ComplexArray, FloatArray, IntArray
 from topology.grid import Branch, Bus, ReactiveData
 
 COUPLER_SHARE = 1e-3
@@ -83,6 +83,17 @@ class Circuit:
         through_mva = self.series_mva * (inner_pu - head_pu)
         tail_mva = (through_mva + self.end_mva * inner_pu) / self.ratio.conj()
         return np.array([tail_mva, self.end_mva * head_pu - through_mva])
+
+    def loss_gradients_mw(self, voltage_pu: ComplexArray) -> FloatArray:
+        """Return the derivatives of each branch's active loss. Entry [0, i, k] is by the angle at end i of branch k.
+
+        Entry [1, i, k] is by the size of the voltage there.
+        """
+        at_ends_pu = np.array([voltage_pu[self.tails] / self.ratio, voltage_pu[self.heads]])
+        # loss = g_series * |difference|**2 + g_end * (|tail|**2 + |head|**2)
+        in_phase_mva = self.series_mva.real * (at_ends_pu - at_ends_pu[::-1]) + self.end_mva.real * at_ends_pu
+        by_logarithm = 2 * at_ends_pu * in_phase_mva.conj()
+        return np.array([-by_logarithm.imag, by_logarithm.real / np.abs(voltage_pu[self.ends])])
 
     def power_mva(self, voltage_pu: ComplexArray) -> ComplexArray:
         """Return the net injection that each bus needs for these voltages."""

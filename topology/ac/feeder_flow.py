@@ -89,8 +89,13 @@ class FeederFlow:
         """Return how far the solution is inside each bound, in pu or in VA."""
         return np.asarray(self.sign * (self.limit - np.abs(self.phasors(solution))))
 
-    def slopes(self, solution: Solution, bounds: IntArray) -> ComplexArray:
-        """Return the margin that each bus uses up for 1 W more (real) and 1 var more (imaginary); (bounds, buses)."""
+    def slopes(self, solution: Solution, bounds: IntArray, *, holds_losses: bool = False) -> ComplexArray:
+        """Return the margin that each bus uses up for 1 W more (real) and 1 var more (imaginary); (bounds, buses).
+
+        If it `holds_losses`, the watt is what remains after the losses (see `feeder_rows`).
+        """
+        if holds_losses and bounds.size:
+            solution = solution.at_held_losses
         buses, is_current = len(self.feeder.bus_ids), self.feeder.kinds[bounds] == CURRENT
         slopes = np.zeros((len(bounds), buses), dtype=complex)
         if is_current.any():

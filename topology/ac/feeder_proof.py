@@ -11,6 +11,7 @@ Floating point only finds the `Witness`. The check needs sums, products and whol
 5. Y and the injections are those of the stated settings, and each controller would keep its setting at V.
 
 A load that depends on the voltage adds its extra demand D(|V|) to equation 1, and Re(conj(m) D') conj(V) / |V| to 2.
+For slopes at held losses, each end of a branch has its m less the mean real part of both ends' m.
 """
 
 from __future__ import annotations
@@ -68,7 +69,9 @@ class Fault(NamedTuple):
     problem: str
 
 
-def witness_of(tracker: Tracker, power: BusPower, rows: Sequence[Row], settings: Settings) -> Witness:
+def witness_of(
+    tracker: Tracker, power: BusPower, rows: Sequence[Row], settings: Settings, *, holds_losses: bool
+) -> Witness:
     """Return the witness of a dispatch at these settings. Raises NoSolutionError."""
     if tracker.flow.feeder.has_controls:
         tracker = Tracker(tracker.flow.feeder.fixed_at(settings))
@@ -78,7 +81,7 @@ def witness_of(tracker: Tracker, power: BusPower, rows: Sequence[Row], settings:
     upright, scale = np.exp(-1j * np.angle(solution.voltage_pu[0])), np.array([row.scale for row in rows])
     voltage_pu = fixed_parts(solution.voltage_pu * upright)
     voltage_pu[:, 0] = flow.feeder.held_pu, 0
-    slopes = flow.slopes(solution, bounds) * scale[:, None] / (1 << SLOPE_BITS)
+    slopes = flow.slopes(solution, bounds, holds_losses=holds_losses) * scale[:, None] / (1 << SLOPE_BITS)
     turn = flow.sign[bounds] * np.exp(-1j * np.angle(flow.phasors(solution)[bounds] * upright))
     return Witness(voltage_pu, fixed_parts(slopes), fixed_parts(turn))
 
@@ -135,7 +138,10 @@ class _Complex:
 class Proof:
     """The stated voltages of a feeder, and what follows from them. `margin` is for each bound, in 2**-48 pu or VA."""
 
-    def __init__(self, feeder: Feeder, power: BusPower, witness: Witness, settings: Settings) -> None:
+    def __init__(
+        self, feeder: Feeder, power: BusPower, witness: Witness, settings: Settings, *, holds_losses: bool
+    ) -> None:
+        self._holds_losses = holds_losses
         self._controlled = feeder
         self._settings = settings
         feeder = feeder.fixed_at(settings)
@@ -146,6 +152,7 @@ class Proof:
         )
         self._turns, self._voltage = _Complex.of(feeder.turns), _Complex.of(witness.voltage_pu)
         at_ends = self._into_branches(self._voltage[feeder.ends.ravel()], self._turns)
+        self._end_current = at_ends
         self._current = self._at_buses(at_ends, self._voltage)
         self._phasors = _Complex.joined(self._voltage, self._voltage, at_ends)
         self._sizes, self._sign = self._phasors.sizes(), np.where(feeder.kinds == LOWER, -1, 1).astype(object)
@@ -242,6 +249,11 @@ class Proof:
         pull = _Complex(*(part * row.scale >> SLOPE_BITS for part in (turn.real, turn.imag)))
         weighted = slopes * self._voltage.conjugate()
         at_ends, miss = weighted[ends], (slopes * self._current).conjugate()
+        if self._holds_losses:
+            mean = np.tile(slopes.real[self._feeder.ends].sum(axis=0) // 2, 2)
+            of_losses = _Complex(mean, 0 * mean)
+            at_ends -= of_losses * self._voltage[ends].conjugate()
+            miss -= (of_losses * self._end_current).conjugate().summed(ends, self._buses)
         if self._feeder.kinds[row.bound] == CURRENT:
             at_ends -= pull.summed(bound - 2 * self._buses, len(ends))
         else:

@@ -32,10 +32,11 @@ class PricedRow(Record):
 class FeederVoltages(Record):
     """The real and the imaginary part of each bus's voltage, in 2**-48 pu. `bus` is the first one after the head.
 
-    `notches` and `reactive_var` are the settings of the feeder's tap changers and inverters.
+    `notches` and `reactive_var` are the settings of the feeder's tap changers and inverters. If the feeder
+    `holds_losses`, its rows have their slopes at held losses.
     """
 
-    ADDED: ClassVar[int] = 2
+    ADDED: ClassVar[int] = 3
     bus: str
     passes: Uint32
     real_pu: _ByBus
@@ -43,6 +44,7 @@ class FeederVoltages(Record):
     rows: Annotated[tuple[PricedRow, ...], Size(0, _MOST)]
     notches: Annotated[tuple[Int64, ...], Size(0, _MOST)] = ()
     reactive_var: Annotated[tuple[Int64, ...], Size(0, _MOST)] = ()
+    holds_losses: bool = False
 
     def check(self) -> None:
         """Raise DecodeError unless all lists cover the same buses."""

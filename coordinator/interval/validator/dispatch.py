@@ -203,9 +203,8 @@ def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
             PricedRow(row.bound, row.scale, (*row.slopes.tolist(),), row.limit_w, *next(outcomes)) for row in one.rows
         )
         real_pu, imaginary_pu = map(tuple, one.witness.voltage_pu.tolist())
-        feeders.append(
-            FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows), *one.settings)
-        )
+        stated = FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows), *one.settings)
+        feeders.append(replace(stated, holds_losses=one.holds_losses and bool(one.rows)))
     taps = (
         (tap.branch, tap.start + notches * tap.notch)
         for placed in voltages.feeders

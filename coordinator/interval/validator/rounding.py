@@ -206,7 +206,7 @@ def _schedule(message: bytes) -> Split:
         ]
     for feeder in schedule.voltages.feeders if schedule.voltages else ():
         priced = [replace(row, limit_w=0, shadow_price=0, violation_w=0) for row in feeder.rows]
-        exact.append((feeder.bus, feeder.passes, feeder.notches, feeder.reactive_var, priced))
+        exact.append((feeder.bus, feeder.passes, feeder.notches, feeder.reactive_var, feeder.holds_losses, priced))
         numbers += [(UNITS, [power_w]) for row in feeder.rows for power_w in (row.limit_w, row.violation_w)]
         numbers.append((UNITS, [row.shadow_price for row in feeder.rows]))
         # Voltages get no relative tolerance: those of another validator must pass the same proof as one's own.

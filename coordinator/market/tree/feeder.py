@@ -63,7 +63,7 @@ def is_feeder(region: RegionGrid, outline: Outline) -> bool:
 
 def _own_kinds(network: DcNetwork) -> tuple[Limits, ...]:
     """Return the first rows of the kinds of limits that a tree can keep only inside a feeder."""
-    return first_limits(replace(network, sums=(), resistance=None, security=None))
+    return tuple(kind for kind in first_limits(replace(network, sums=(), security=None)) if kind.withdrawal is None)
 
 
 def feeders_of(cut: RegionCut) -> list[str]:

@@ -51,11 +51,12 @@ class Rows(NamedTuple):
 class NetworkModel:
     """The factors of a network, which its periods share. `feeds` turns the power of sites and links into injections."""
 
-    def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
+    def __init__(self, network: DcNetwork, rules: MarketRules, *, finds_losses: bool) -> None:
         self.network = network
+        self._finds_losses = finds_losses
         self._transfer = network.transfer
         self._factors_of: dict[int, FloatArray] = {}
-        self.searches = [limits.search(network, rules) for limits in first_limits(network)]
+        self.searches = [limits.search(network, rules) for limits in self.first_kinds()]
         self.balances = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
         sites = len(network.site_ids)
         links = sites + np.arange(len(network.link_ids))
@@ -64,6 +65,9 @@ class NetworkModel:
         values = np.append(ratio, np.repeat([1.0, -1.0], len(links)))
         self.feeds = sp.csc_matrix((values, places), (network.bus_count, sites + len(links)))
         self.idle_flow_w = self.flow_w(np.zeros(network.bus_count))
+
+    def first_kinds(self) -> list[Limits]:
+        return [kind for kind in first_limits(self.network) if self._finds_losses or not isinstance(kind, Losses)]
 
     def flow_w(self, injection_w: FloatArray) -> FloatArray:
         return self.network.flow_w(self._transfer.angles_rad(injection_w))
@@ -93,16 +97,26 @@ class NetworkModel:
 
 
 class GridRows:
-    """The rows that the solutions of some periods have needed so far. A line needs one beyond `overload_w`."""
+    """The rows that the solutions of some periods have needed so far. A line needs one beyond `overload_w`.
 
-    def __init__(self, networks: Sequence[DcNetwork], rules: MarketRules, overload_w: float = _OVERLOAD_W) -> None:
+    Without `finds_losses`, the program has rows of its own for any losses.
+    """
+
+    def __init__(
+        self,
+        networks: Sequence[DcNetwork],
+        rules: MarketRules,
+        overload_w: float = _OVERLOAD_W,
+        *,
+        finds_losses: bool = True,
+    ) -> None:
         self._overload_w = overload_w
         distinct = {id(network): network for network in networks}
-        model_of = {key: NetworkModel(network, rules) for key, network in distinct.items()}
+        model_of = {key: NetworkModel(network, rules, finds_losses=finds_losses) for key, network in distinct.items()}
         self.models = [model_of[id(network)] for network in networks]
         self._periods_of = grouped((model, period) for period, model in enumerate(self.models))
-        self.kinds = [list(first_limits(network)) for network in networks]
-        self.passes = None if networks[0].resistance is None else LossPasses(networks, rules)
+        self.kinds = [model.first_kinds() for model in self.models]
+        self.passes = LossPasses(networks, rules) if finds_losses and networks[0].resistance is not None else None
         """Newton's method for the losses, if the grid has any."""
         self._has_row = [np.zeros(network.branch_count, dtype=np.bool_) for network in networks]
         self._safe_w = np.full((len(networks), networks[0].bus_count), np.nan)

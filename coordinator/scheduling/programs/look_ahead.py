@@ -70,7 +70,7 @@ class Plan(NamedTuple):
     `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
     is the minimized money of all periods, less the value of the last energy. A market finds losses and voltages only
     to a tolerance, so it may miss the power of each store by `tolerance_w`. A store `meets_feeder_rows` if a
-    limit of its feeder has a row.
+    limit of its feeder has a row. If that row binds, the market may miss the store's LMP by `tolerance_per_mwh`.
     """
 
     power_w: FloatArray
@@ -84,6 +84,7 @@ class Plan(NamedTuple):
     objective: float
     tolerance_w: IntArray
     meets_feeder_rows: BoolArray
+    tolerance_per_mwh: FloatArray
 
 
 class SoftRows(NamedTuple):
@@ -338,7 +339,16 @@ class LookAhead:
             float(money.sum()) * self._mean_weight_h,
             self._tolerance_w(values_w),
             self._feeder_tolerance_w()[self._store_bus] > 0,
+            self._price_tolerance_per_mwh(solution)[:, self._store_bus],
         )
+
+    def _price_tolerance_per_mwh(self, solution: Solution) -> FloatArray:
+        tolerance = np.zeros((len(self._periods), self._buses))
+        for first, rows in self._limit_rows:
+            for kind in self._grid.kinds[rows.period]:
+                if isinstance(kind, Voltages) and rows.kind is Voltages:
+                    tolerance[rows.period] = kind.price_tolerance(solution.duals[first:][: len(kind)], self._buses)
+        return tolerance / self._weight
 
     def _feeder_tolerance_w(self) -> FloatArray:
         voltages = (kind for kinds in self._grid.kinds for kind in kinds if isinstance(kind, Voltages))

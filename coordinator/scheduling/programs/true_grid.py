@@ -81,8 +81,8 @@ class TrueGrid:
         self.lost = [lost.get(id(network)) for network in networks]
         """The losses of power in each interval whose network has no shares yet. `limits` has the other outages."""
         distinct |= {key: own.network for key, own in lost.items()}
-        lossless = {key: replace(network, resistance=None) for key, network in distinct.items()}
-        self.limits = GridRows([lossless[id(network)] for network in networks], rules, min(rules.overload_w(), 0))
+        limited = [distinct[id(network)] for network in networks]
+        self.limits = GridRows(limited, rules, min(rules.overload_w(), 0), finds_losses=False)
         self.flows_mw = [np.zeros(network.branch_count) for network in networks]
         """The flows of the last solution. Each program takes its first tangents there."""
         self._place(days)

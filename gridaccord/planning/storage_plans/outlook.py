@@ -108,6 +108,9 @@ class Optimum(NamedTuple):
             value_per_mwh=plan.value_per_mwh[:, order],
             initial_wh=plan.initial_wh[order],
             spilled_wh=plan.spilled_wh[:, order],
+            tolerance_w=plan.tolerance_w[order],
+            meets_feeder_rows=plan.meets_feeder_rows[order],
+            tolerance_per_mwh=plan.tolerance_per_mwh[:, order],
         )
 
 

@@ -33,6 +33,7 @@ class Trajectory(NamedTuple):
     tolerance_w: int = 0
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
+    tolerance_per_mwh: Sequence[float] = ()
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -43,9 +44,13 @@ class Trajectory(NamedTuple):
         value = float(plan.value_per_mwh[-1, column])
         return Trajectory(power_w, price, reserved, value, spilled_wh=spilled_wh).with_tolerance_of(plan, column)
 
-    def with_tolerance_of(self, plan: Plan, column: int) -> Trajectory:
-        tolerance_w = plan.tolerance_w.item(column)
-        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=plan.meets_feeder_rows.item(column))
+    def with_tolerance_of(self, plan: Plan, column: int, periods: IntArray | slice = slice(None)) -> Trajectory:
+        """`periods` has the place in the plan of each interval."""
+        return self._replace(
+            tolerance_w=plan.tolerance_w.item(column),
+            meets_feeder_rows=plan.meets_feeder_rows.item(column),
+            tolerance_per_mwh=plan.tolerance_per_mwh[periods, column].tolist(),
+        )
 
     def as_committed(self, store: PlannedStore) -> Trajectory:
         """A day's plan keeps cars inside their feeder's limits. With a tolerance, they would buy too much."""
@@ -111,11 +116,13 @@ def targets_of(
         reserved = min(round(trajectory.reserved_wh[place]) * UNITS_PER_WH, level)
         offered_w = trajectory.whole_w[place] if trajectory.whole_w else power_w
         target = Target(offered_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
+        tolerance_per_mwh = trajectory.tolerance_per_mwh[place] if trajectory.tolerance_per_mwh else 0
         targets.append(
             target._replace(
                 tolerance_w=trajectory.tolerance_w,
                 meets_feeder_rows=trajectory.meets_feeder_rows,
                 mark_up_micro_per_mwh=trajectory.mark_up_micro_per_mwh,
+                tolerance_micro_per_mwh=round(tolerance_per_mwh * MICRO),
             )
         )
         kept = physics.kept_ppm / MILLION

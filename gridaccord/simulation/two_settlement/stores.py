@@ -221,7 +221,7 @@ class RunningStores:
                 ],
                 whole_w=whole_w[period_of, column].tolist(),
                 mark_up_micro_per_mwh=self._outlook.mark_ups.get(store.name, 0) if keeps_positions else 0,
-            ).with_tolerance_of(plan, column)
+            ).with_tolerance_of(plan, column, period_of)
             if keeps_positions:
                 trajectory = trajectory.as_committed(store)
             lowest = self._lowest[column][number : self._numbers.stop]

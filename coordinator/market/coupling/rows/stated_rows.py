@@ -48,7 +48,7 @@ def with_ties(region: RegionGrid, ties: Interconnection) -> DcNetwork:
         conversions=NO_CONVERSIONS,
         angle_scales=(),
         security=None,
-        resistance=None,
+        resistance=None if own.resistance is None else np.append(own.resistance, np.zeros_like(ties.tie_from)),
         feeders=tuple(one.without({*one.branch_ids} - {*branch_ids}) for one in own.feeders),
     )
 

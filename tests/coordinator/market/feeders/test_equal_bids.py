@@ -39,7 +39,7 @@ def charging_street(seed, switch_pu):
 
 
 # With the seed 84, the limit of the transformer's row alternates between two values unless it is damped.
-@pytest.mark.parametrize("seed", [1, 2, 7, 34, 84])
+@pytest.mark.parametrize("seed", [1, 2, 7, 34, 84, 238])
 def test_bus_couplers_give_the_dispatch_of_short_cables(seed):
     coupled, cabled = (
         FeederProgram(charging_street(seed, switch_pu).problem(), head=0).at_price(MICRO // 2)
