@@ -32,7 +32,8 @@ from scipy.io import savemat
 
 import gridaccord
 from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress, read_case, values
-from coordinator.market.central import rounded_clearing, solve_central_flowgates
+from coordinator.market.central_flowgates import solve_central_flowgates
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import MarketRules, build_book, tabulate

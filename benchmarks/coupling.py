@@ -45,7 +45,8 @@ from benchmarks.cases import (
     values,
 )
 from benchmarks.price_range import payment_range
-from coordinator.market.central import solve_central, solve_central_flowgates
+from coordinator.market.central import solve_central
+from coordinator.market.central_flowgates import solve_central_flowgates
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS

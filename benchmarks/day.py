@@ -24,7 +24,8 @@ from rich.progress import track
 from rich.table import Table
 
 from benchmarks.books import offers_from_costs, split_book
-from coordinator.market.central import CentralSolution, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow

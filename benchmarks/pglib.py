@@ -38,7 +38,8 @@ from benchmarks.cases import (
     read_case,
     values,
 )
-from coordinator.market.central import CentralSolution, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.errors import OfferError, SolverError
 from coordinator.market.offers import MICRO, Offer, StepKind, StepTable

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.central import CentralSolution, rounded_clearing
+from coordinator.market.central_solution import CentralSolution, rounded_clearing
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.linear_program import LinearProgram

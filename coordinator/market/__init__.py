@@ -12,6 +12,7 @@ pickup             the flows after an outage that takes power from an island
 outages            limits that hold after the outage of a line, a unit or a link
 last_mw            the rule that chooses among optimal prices
 linear_program     calls the solver HiGHS and checks its answer
+feeder_dispatch    the power in each feeder at a dispatch
 voltages           the limits on the voltages and currents of feeders
 feeder_losses      the AC losses of the lines in feeders
 losses             the losses of lines, as one more row for each zone
@@ -27,7 +28,10 @@ row_costs          a flowgate program in which some rows have a quadratic cost
 prices_before_v7   the price rules of protocol versions up to 6
 flowgate_prices    solves the flowgate program, and chooses its prices
 certificate        proves that a clearing is feasible and nearly optimal
+central_solution   the result of a central clearing in floats, and its rounding to integers
+angle_program      the linear program of one interval in bus angles
 central            central clearing with full information, the reference for the coupling
+central_flowgates  central clearing by the method of the coupling
 direct/            clearing without rounds: of many intervals for studies, and of a region alone
 coupling/          clearing by regions that keep their networks and offers private
 tree/              coupling in groups of regions, for grids with very many regions

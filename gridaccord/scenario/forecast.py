@@ -11,7 +11,8 @@ from actors.fleet.production import unlimited_price
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.validator.dispatch import offered
-from coordinator.market.central import rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.clearing import Problem
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.fixed_point import PRICE_BITS

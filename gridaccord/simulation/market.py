@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from coordinator.interval.statements.topics import Interval, message_interval
-from coordinator.market.central import CentralSolution, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.session import (

@@ -4,7 +4,7 @@ from benchmarks import coupling
 from benchmarks.cases import RowFile, chosen_cases, load_case
 from benchmarks.coupling import CENTRAL, COUPLED, GAP_LIMIT, OBJECTIVE_LIMIT, clear_centrally, table, verdicts
 from benchmarks.price_range import payment_range
-from coordinator.market.central import solve_central_flowgates
+from coordinator.market.central_flowgates import solve_central_flowgates
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
 from topology.dc_builder import build_dc_network

@@ -10,7 +10,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution, rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import CentralSolution, rounded_clearing
 from coordinator.market.certificate import Certificate, verify
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.direct.fair_shares import shared_in_network

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.central import CentralSolution
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed

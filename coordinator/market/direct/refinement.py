@@ -19,7 +19,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution, rounded_clearing, solve_central, solve_central_flowgates
+from coordinator.market.central import solve_central
+from coordinator.market.central_flowgates import solve_central_flowgates
+from coordinator.market.central_solution import CentralSolution, rounded_clearing
 from coordinator.market.clearing import Problem
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.direct.step_grid import StepGrid

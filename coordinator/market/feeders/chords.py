@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.offers import Step, StepTable
 from topology.arrays import FloatArray, to_whole
 from topology.dc import RESISTANCE_BITS, DcNetwork

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution
+from coordinator.market.central_solution import CentralSolution
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.feeders.chords import Point, chord_price, convex_hull
 from coordinator.market.feeders.guide import GuidedCurve, anchor_prices, is_limited, likely_error

@@ -7,7 +7,8 @@ from functools import partial
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution, Start, rounded_clearing, solve_central
+from coordinator.market.central import Start, solve_central
+from coordinator.market.central_solution import CentralSolution, rounded_clearing
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.curved_losses import repriced
 from coordinator.market.direct.fair_shares import shared_in_network

@@ -9,7 +9,8 @@ import pytest
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.validator.dispatch import offered, scheduled
-from coordinator.market.central import rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.offers import Step as OfferStep

@@ -9,7 +9,8 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 
-from coordinator.market import central, flowgate_prices
+from coordinator.market import angle_program, central, flowgate_prices
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.certificate import verify
 from coordinator.market.coupling.hub import Decision, Hub
 from coordinator.market.coupling.session import CouplingSession
@@ -303,6 +304,6 @@ def test_a_leftover_is_refused_without_its_rule_or_beyond_its_size(
     with pytest.raises(CertificateError, match=f"its imbalance is {surplus_w} W, not 0 W"):
         couple(session, fixed)
     problem = fixed.problem()
-    monkeypatch.setattr(central, "least_leftover_w", lambda *_: np.array([0.0, surplus_w]))
+    monkeypatch.setattr(angle_program, "least_leftover_w", lambda *_: np.array([0.0, surplus_w]))
     with pytest.raises(CertificateError, match=f"injections sum to {surplus_w} W, not 0"):
-        verify(problem, central.rounded_clearing(problem, central.solve_central(problem)))
+        verify(problem, rounded_clearing(problem, central.solve_central(problem)))

@@ -10,7 +10,9 @@ from itertools import product
 import numpy as np
 import pytest
 
-from coordinator.market.central import rounded_clearing, solve_central, solve_central_flowgates
+from coordinator.market.central import solve_central
+from coordinator.market.central_flowgates import solve_central_flowgates
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.errors import CertificateError, ProtocolError

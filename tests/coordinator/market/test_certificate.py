@@ -13,7 +13,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.market.central import rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.errors import CertificateError, FixedPointRangeError

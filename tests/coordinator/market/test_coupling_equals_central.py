@@ -18,7 +18,8 @@ import pytest
 from hypothesis import Phase, assume, given, reject, settings
 
 from benchmarks.books import split_book
-from coordinator.market.central import solve_central, solve_central_flowgates
+from coordinator.market.central import solve_central
+from coordinator.market.central_flowgates import solve_central_flowgates
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow

@@ -12,7 +12,8 @@ from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.topics import Step
 from coordinator.interval.validator.rounding import is_same
 from coordinator.market import row_costs
-from coordinator.market.central import rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.hub import Hub

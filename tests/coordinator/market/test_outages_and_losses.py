@@ -9,7 +9,8 @@ from hypothesis import example, given, settings
 
 from benchmarks.books import split_book
 from benchmarks.secure_dispatch import excess_after_outages_mw, outage_factors, secure_optimum
-from coordinator.market.central import rounded_clearing, solve_central
+from coordinator.market.central import solve_central
+from coordinator.market.central_solution import rounded_clearing
 from coordinator.market.certificate import verify
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.direct.alone import clear_alone
