@@ -87,8 +87,8 @@ def check_has_feeders(grid: Grid, network: DcNetwork) -> None:
         problem = "no part of the grid hangs on a single bus whose voltage is held"
         remedy = "give the unit at the head of each feeder its voltage_pu in ac/units.csv; the unit may have 0 MW"
         if sum(unit.regulates for unit in controls(grid, grid.voltage).values()) > 1:
-            problem = "several units hold voltages in one meshed grid, but the market keeps voltages only in feeders"
-            remedy = "leave out `voltage`, and check the dispatch with --ac"
+            problem = "several units hold voltages in one grid, but the market keeps voltages only in feeders"
+            remedy = "make the unit at a feeder's head the `slack`, or leave out `voltage` and check with --ac"
         raise GridError(grid.name, "voltage", problem, remedy)
 
 
