@@ -60,6 +60,7 @@ def test_a_run_without_faults_makes_no_study(tmp_path, monkeypatch):
     assert embedded(run_with(tmp_path))["fault_cost"] is None
 
 
+@pytest.mark.heavy(keep=["deviation"])
 @pytest.mark.parametrize(
     ("fault", "keys", "reason"),
     [

@@ -204,6 +204,7 @@ def test_an_open_table_follows_the_slider(page):
     assert "150.00" in page.text("#network details[open]")
 
 
+@pytest.mark.heavy(keep=["390"])
 @on_the_page
 @pytest.mark.parametrize("width", [390, 1280])
 def test_nothing_is_cut_without_a_sign(page, width):

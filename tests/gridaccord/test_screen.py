@@ -60,7 +60,7 @@ def test_no_kind_of_doubt_is_hidden_and_hidden_input_is_named(capsys):
     assert last.endswith("adds 31 lines (spare)")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["command1"])
 @pytest.mark.parametrize("command", [["clear", "--regions", "12", "--ac"], ["couple", "--hours", "2", "--losses"]])
 def test_a_public_case_fits_and_loses_no_diagnostic(command):
     arguments = [command[0], JANUARY, "--security", "n-1", "--quiet", *command[1:]]

@@ -24,7 +24,7 @@ def test_agreement_under_faults_then_progress(seed: int) -> None:
     run_swarm(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["26", "271"])
 @pytest.mark.parametrize("seed", [26, 91, 118, 1191, 271])
 def test_seeds_that_found_a_fault_once(seed: int) -> None:
     """Regression seeds.

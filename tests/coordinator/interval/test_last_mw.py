@@ -12,7 +12,7 @@ from tests.coordinator.interval.tree.support import OPENS_S, curves
 from tests.coordinator.market.test_price_rule import boundary_market
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["6-prices1"])
 @pytest.mark.parametrize(("version", "prices"), [(5, {20, 30}), (6, {20})])
 def test_each_version_has_its_own_price_rule(monkeypatch, version, prices):
     """One region buys 50 MWh from the other, which just uses up the step at 20."""

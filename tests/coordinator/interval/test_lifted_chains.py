@@ -129,6 +129,7 @@ def test_a_hub_that_has_finished_the_interval_is_checked_by_the_rules_under_whic
     assert (len(net.agreements()), has_moves) == (2, [False, True])
 
 
+@pytest.mark.heavy(keep=["3-ends after the lift"])
 @pytest.mark.parametrize("blocks", [2, 12], ids=["ends after the lift", "ends before it"])
 @pytest.mark.parametrize("version", [3, 8])
 def test_the_energy_of_the_interval_is_billed_and_settled(tmp_path, version, blocks):
@@ -148,7 +149,7 @@ def test_the_energy_of_the_interval_is_billed_and_settled(tmp_path, version, blo
     assert (valley.paid_eur(1, "hydro"), valley.paid_eur(1, "square"), valley.open_eur) == (20, -20, {})
 
 
-@pytest.mark.heavy(keep=["hub-8", "group 1.1-1"])
+@pytest.mark.heavy(keep=["hub-8"])
 @pytest.mark.parametrize(("hub", "step"), [("group 1.1", Step.GATE), (TOP, Step.DECISION), ("group 1.1", Step.VOTE)])
 def test_a_tree_ends_the_interval_on_all_levels(monkeypatch, hub, step):
     monkeypatch.setattr(support, "IntervalChain", lambda **keys: IntervalChain(**keys, version=6))

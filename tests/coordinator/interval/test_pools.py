@@ -97,7 +97,7 @@ def test_a_pool_waits_for_a_region_only_until_its_deadline(version, late_cents, 
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["100"])
 @pytest.mark.parametrize("first_kwh", [0, 100])
 def test_a_correction_divides_the_surplus_again(first_kwh, tmp_path):
     valley = LossyValley(tmp_path, has_village=True)

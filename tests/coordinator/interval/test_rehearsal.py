@@ -161,7 +161,7 @@ def invented_prices_from_a_leader(net, sender, message):
     return replace(message, message=Computed(result.SerializeToString()).encode())
 
 
-@pytest.mark.heavy(keep=["silent_region", "garbage_from_a_leader"])
+@pytest.mark.heavy(keep=["silent_region"])
 @pytest.mark.parametrize(
     "carry", [silent_region, hints_of_one_region_lost, garbage_from_a_leader, invented_prices_from_a_leader]
 )

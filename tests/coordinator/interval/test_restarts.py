@@ -71,6 +71,7 @@ def test_all_validators_can_restart_at_any_moment_of_an_interval(tmp_path: Path,
         assert result(net, hours[1]) == wanted, f"restarted after {moment} of {blocks} blocks"
 
 
+@pytest.mark.heavy(keep=["6"])
 @pytest.mark.parametrize("moment", [6, 8])
 def test_an_outage_in_the_next_interval_does_not_change_the_current_one(
     tmp_path: Path, hours: list[Hour], moment: int

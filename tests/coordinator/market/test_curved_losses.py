@@ -112,7 +112,7 @@ def check_random_market(seed):
         market = market.next_interval(number)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["8", "37", "49"])
 @pytest.mark.usefixtures("with_validator")
 @pytest.mark.sample(3, keep=[10, 30, 37])
 @pytest.mark.parametrize("seed", range(130))

@@ -190,7 +190,7 @@ def reference_cost(grid, prices, shares, room_price):
     return solved.fun
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(1, keep=[0, 1])
 @pytest.mark.parametrize("seed", range(100))
 def test_a_session_with_new_shares_in_each_interval_equals_one_program(seed):

@@ -39,7 +39,7 @@ def stopped(tmp_path):
         yield consortium
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("page", [0, 1])
 def test_a_node_rebuilds_damaged_indexes(stopped, page):
     folder = stopped.home("beta") / "chains/north"

@@ -226,7 +226,7 @@ def random_case(random):
     }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["19", "28"])
 @pytest.mark.parametrize("seed", [0, 1, 2, 19, 28])
 def test_random_days_have_a_certificate_and_their_money_adds_up(tmp_path, seed):
     day = priced_day(written(tmp_path, random_case(Random(seed))), 0.05, losses=seed == 2)

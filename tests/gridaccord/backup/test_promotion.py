@@ -142,6 +142,7 @@ def test_the_only_other_member_stops_the_old_machine_before_it_serves(simulation
     assert union.programs["beta"].wait(35) == 1
 
 
+@pytest.mark.heavy(keep=["names0"])
 @pytest.mark.parametrize("names", [["alpha", "beta"], ["alpha", "beta", "gamma", "delta"]])
 def test_one_member_cannot_stop_a_node_but_two_of_0_9_can(simulation, names):
     union = Union(names, ["alpha"])

@@ -14,7 +14,7 @@ def test_votes_of_the_next_epoch_survive_a_lost_disk() -> None:
     directed.lost_disk_at_the_end_of_an_epoch()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["122"])
 @pytest.mark.parametrize("seed", [122, 555, 675])
 def test_a_rejoin_continues_after_a_crash_and_into_the_next_epoch(seed: int) -> None:
     """A node crashed when it knew its floor but was still below it. At the end of the epoch it then had no nonce."""

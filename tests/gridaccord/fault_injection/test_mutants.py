@@ -42,7 +42,7 @@ def test_the_directed_runs_pass_with_all_guards(run: Callable[[], None]) -> None
     run()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["applied twice"])
 @pytest.mark.parametrize("name", ESCROW_IN_CI)
 def test_an_escrow_mutant_is_detected(name: str) -> None:
     assert escrow_mutants.judge(name, ESCROW_IN_CI[name]) is not None

@@ -209,6 +209,7 @@ def home_with(result, folder, *chains):
     return folder
 
 
+@pytest.mark.heavy(keep=["feeder"])
 @pytest.mark.parametrize(
     ("chains", "claim", "unchecked", "regions"),
     [

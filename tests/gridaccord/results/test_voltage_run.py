@@ -91,6 +91,7 @@ def test_the_report_verifies_the_run_and_says_what_that_means(run):
     assert tuple(tables["limits"].iloc[0][["kind", "name"]]) == ("voltage", "bus far at most 1.05 pu")
 
 
+@pytest.mark.heavy(keep=["0.0002-expected1"])
 @pytest.mark.parametrize(("error_per_mwh", "expected"), [(0, set()), (0.0002, {"prices"})])
 def test_prices_in_a_lane_may_miss_the_stated_losses_only_by_half_a_watt(tmp_path, error_per_mwh, expected):
     """The cables to the far roof have 1.15e-6 per W. At 100 per MWh, half a watt at each end is worth 0.000115."""

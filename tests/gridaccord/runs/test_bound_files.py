@@ -93,7 +93,7 @@ def test_a_reader_of_the_ledger_cannot_test_a_guess_about_the_grid(finished):
     assert digest == file_digest("grid.json", grid, secret).hex() != file_digest("grid.json", grid).hex()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["north/grid.json-change1-None-True", "hub/groups.json-change3-groups3-True"])
 @pytest.mark.parametrize(
     ("name", "change", "groups", "by_node"),
     [

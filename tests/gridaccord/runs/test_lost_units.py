@@ -88,7 +88,7 @@ EXPORT = {
 EXPORT_MW = {"hydro": 420, "oil": 100, "gas": 0}
 
 
-@pytest.mark.heavy(keep=["tie-{}", "cable-{}", "tie-{'day_ahead': True}"])
+@pytest.mark.heavy(keep=["tie-{}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 @pytest.mark.parametrize("line", ["tie", "valley", "cable"])
 def test_an_import_over_a_radial_line_is_no_more_than_the_responders_can_replace(tmp_path, line, stages):
@@ -316,6 +316,7 @@ def test_chains_without_shares_or_a_plan_are_refused(tmp_path):
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.heavy(keep=["0-100"])
 @pytest.mark.parametrize(("gas_mw", "missing_mw"), [(20, 80), (0, 100)])
 def test_a_run_names_missing_room_as_a_study_does(tmp_path, gas_mw, missing_mw):
     """The full line leaves 100 MW to coal. Gas is the only responder, and without power it is none."""

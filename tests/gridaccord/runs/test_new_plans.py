@@ -68,6 +68,7 @@ def test_two_stages_start_a_slow_unit_and_sell_the_next_day_without_the_line(tmp
     assert sold["price_eur_per_mwh"].tolist() == pytest.approx([20, 20, 50])
 
 
+@pytest.mark.heavy(keep=["1-14-4"])
 @pytest.mark.parametrize(("seed", "first", "count"), [(0, 3, 4), (1, 14, 4), (2, 15, 1)])
 def test_the_old_and_the_new_plan_together_keep_all_rules(seed, first, count):
     """The first day has 16 hours."""

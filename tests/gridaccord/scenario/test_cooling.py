@@ -161,6 +161,7 @@ def test_cold_nights_and_hot_days_cost_what_the_best_plan_costs(seed):
     assert np.dot(prices, power_mw(result)) == pytest.approx(cheapest_cost(prices, pump), abs=0.02)
 
 
+@pytest.mark.heavy(keep=["keys0-1"])
 @pytest.mark.parametrize(
     ("keys", "hours"),
     [({"commitment": True}, 1), ({"day_ahead": True}, 1), ({"day_ahead": True, "real_time_minutes": 30}, 0.5)],

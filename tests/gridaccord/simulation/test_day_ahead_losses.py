@@ -111,6 +111,7 @@ def test_a_store_levels_the_flow_in_both_stages():
     assert result.totals["total_cost"] == pytest.approx(4 * 30 * 154.64, abs=0.1)
 
 
+@pytest.mark.heavy(keep=["demand_mw0-False", "demand_mw1-False"])
 @pytest.mark.parametrize("commitment", [False, True])
 @pytest.mark.parametrize("demand_mw", [[250, 250, 50, 50], [50, 50, 250, 250]])
 def test_a_cyclic_store_begins_with_the_energy_that_levels_the_flow(demand_mw, commitment):

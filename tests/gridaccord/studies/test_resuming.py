@@ -57,6 +57,7 @@ def files(folder, *left_out):
     return {path: content for path, content in found.items() if path.parts[0] not in left_out}
 
 
+@pytest.mark.heavy(keep=["study", "sweep", "samples"])
 @each_kind
 def test_other_code_begins_again_and_each_earlier_result_is_kept(kind, folder, change_version):
     assert run(kind).code == 0

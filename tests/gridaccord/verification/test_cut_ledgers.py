@@ -94,6 +94,7 @@ def test_the_blocks_have_the_bills_of_the_state_but_none_from_before_a_sale(smal
     assert bills.sold == {name}
 
 
+@pytest.mark.heavy(keep=["1"])
 @needs("chromium")
 @pytest.mark.parametrize("share", [0.2, 1])
 def test_the_page_names_the_oldest_day(small_run, tmp_path, share):

@@ -43,6 +43,7 @@ def folder(path, files):
     return path
 
 
+@pytest.mark.heavy(keep=["sorted", "no index", "names like values"])
 @pytest.mark.parametrize("way", SAVED)
 def test_a_saved_folder_has_the_clean_cost(tmp_path, way):
     case = read_case(folder(tmp_path, CLEAN | SAVED[way]))
@@ -74,6 +75,7 @@ def test_doubtful_dates_and_names_are_reported(tmp_path):
     assert raised("misnamed-column", case.diagnostics).subjects == ("towm",)
 
 
+@pytest.mark.heavy(keep=["files0"])
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(
     "files",

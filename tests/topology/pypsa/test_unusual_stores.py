@@ -35,6 +35,7 @@ def with_cavern(scale=1.0):
     return network
 
 
+@pytest.mark.heavy(keep=["1000"])
 @pytest.mark.parametrize("scale", [1e-4, 1, 1000])
 def test_a_store_sets_the_price_of_its_bus_while_its_links_have_their_full_power(scale):
     """The last MWh of hydrogen gives 0.6 MWh at 70. The cavern is never full, so this value holds in all hours."""

@@ -173,7 +173,7 @@ def assert_right(street):
         module.check(street.town.view)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["8", "49"])
 @pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(100))
 def test_each_party_has_its_total_before_and_after_corrections(seed):

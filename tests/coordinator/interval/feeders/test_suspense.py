@@ -95,7 +95,7 @@ def bills(chains, name):
     return dict(view.items(PREFIX + CHARGE_KEY)), chains.earned(name)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["hub-8"])
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("side", ["payer", "payee", "hub"])
@@ -197,7 +197,7 @@ def test_a_second_loss_repeats_no_entry():
     assert [entry[:2] for entry in entries(chains, "town")] == [(-700, "bob"), (-5, "alice")]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0-129"])
 @pytest.mark.parametrize(("earlier", "dropped"), [(JOURNAL_MAX, 2), (0, JOURNAL_MAX + 1)])
 def test_a_full_journal_names_the_last_payments_or_none(earlier, dropped):
     chains, _ = lost("town", *[("town", "alice", "B", "carol", 1)] * earlier)

@@ -191,6 +191,7 @@ ACROSS = {"load-a": 10, "base-a": (100, 40), "load-b": 5, "load-c": 5, "load-d":
 TREES = {"two groups": [["a", "b"], ["c", "d"]], "three levels": [[["a", "b"], "c"], "d"]}
 
 
+@pytest.mark.heavy(keep=["two groups"])
 @pytest.mark.parametrize("tree", TREES.values(), ids=TREES)
 def test_a_deviation_between_groups_and_its_correction_are_paid(tree):
     bench = Bench(Grid.of(lines=ROW), tree=tree)
@@ -201,6 +202,7 @@ def test_a_deviation_between_groups_and_its_correction_are_paid(tree):
     check(bench, others | {"load-d": -30 * 40})
 
 
+@pytest.mark.heavy(keep=["one group"])
 @pytest.mark.parametrize(
     ("tree", "is_coupled"),
     [([["a", "b"], "c", "d"], True), ([[["a", "b"], "c"], "d"], False), ([["a", "b"], ["c", "d"]], False)],

@@ -253,6 +253,7 @@ def drawn_stage(seed):
     return Stage(pick, bench, pick.sample(bench.regions, pick.choice([0, 0, 1, 1, 2])))
 
 
+@pytest.mark.heavy(keep=["21"])
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(200))
 def test_no_declaration_takes_more_from_an_honest_region_than_the_bound(seed):
@@ -287,6 +288,7 @@ def received(bench):
     return sums
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(100))
 def test_the_market_goes_on_after_any_lie_and_pays_the_honest(seed):

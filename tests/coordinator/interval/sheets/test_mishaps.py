@@ -36,6 +36,7 @@ def check_deficits(bench):
         assert covered + amounts[f"neutral-{region}"] > -CENT
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(300))
 def test_every_account_has_the_amount_of_the_separate_program(seed):

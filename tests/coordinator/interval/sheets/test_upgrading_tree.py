@@ -21,6 +21,7 @@ class OldBench(Bench):
         return super()._region_chain(version=9, **settings)
 
 
+@pytest.mark.heavy(keep=["top last"])
 @pytest.mark.parametrize("is_top_first", [True, False], ids=["top first", "top last"])
 def test_each_hub_goes_over_to_sheets_once_all_below_it_have(monkeypatch, is_top_first):
     monkeypatch.setattr(support, "IntervalChain", partial(IntervalChain, version=9))

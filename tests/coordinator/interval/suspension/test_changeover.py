@@ -42,7 +42,7 @@ def check_paid(valley, number, **taken_kwh):
         check_books(chain.state.tree)
 
 
-@pytest.mark.heavy(keep=["hub-upland-town", "town-upland-hub"])
+@pytest.mark.heavy(keep=["town-upland-hub"])
 @pytest.mark.parametrize("order", [*permutations(("hub", "upland", "town"))], ids="-".join)
 def test_open_intervals_are_settled_in_any_order_of_upgrading(tmp_path, order):
     valley = Valley(tmp_path, version=9)

@@ -77,7 +77,7 @@ def peer_flow(day, demand_mw, solar_mw, position):
     return solved[ComponentType.node]["u_pu"][1:], solved[ComponentType.line]["loading"].max()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["21", "30", "49"])
 @pytest.mark.sample(3, keep=[7])
 @pytest.mark.parametrize("seed", range(200))
 def test_a_day_keeps_its_limits(tmp_path, seed):

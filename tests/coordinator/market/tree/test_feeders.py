@@ -272,7 +272,7 @@ def check_voltages(seed):
     return outcome.rounds
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0"])
 @pytest.mark.parametrize("seed", range(3))
 def test_many_rivals_in_a_feeder_with_voltage_limits_have_the_prices_of_one_hub(seed):
     """The roofs ask about as much as the grid above, so their marginal losses decide. The curve hides all rows."""

@@ -37,6 +37,7 @@ def test_an_export_that_no_neighbour_has_billed_is_named_until_it_is_matched(tmp
     assert differences(valley, "upland") == differences(valley, "town") == []
 
 
+@pytest.mark.heavy(keep=["9-named0"])
 @pytest.mark.parametrize(("version", "named"), [(9, [("unmatched", "", 80, ("town", "village"))]), (10, [])])
 def test_only_an_interval_without_a_sheet_leaves_an_exporter_with_an_open_sum(tmp_path, version, named):
     """The plant's market clears at 300. Under version 9, the town pays at most twice 50 for its 400 kWh."""

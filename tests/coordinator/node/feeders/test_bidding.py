@@ -79,6 +79,7 @@ def test_a_lone_validator_acts_on_each_letter_once(tmp_path, monkeypatch):
     assert {*taken.values()} == {1}
 
 
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("parent_clears", [True, False])
 @simulated()
 def test_a_payment_shares_the_block_of_the_instruction_but_waits_only_briefly_for_it(tmp_path, parent_clears):
@@ -143,6 +144,7 @@ def test_a_feeder_that_has_lost_its_parent_takes_the_last_price(tmp_path):
     assert county.schedule("lane", hour(1))["unit-diesel"] == (0.3, 90)
 
 
+@pytest.mark.heavy(keep=["beyond it"])
 @pytest.mark.parametrize("power_w", [-700_000, 5_000_000], ids=["off the curve", "beyond it"])
 @simulated()
 def test_a_feeder_refuses_an_instruction_that_its_curve_does_not_allow(tmp_path, monkeypatch, power_w):

@@ -120,6 +120,7 @@ class Story:
         return row["scheduled_mw"], round(row["price_per_mwh"], 2), round(row["paid"], 2)
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_community_joins_trades_falls_silent_and_leaves(tmp_path):
     story = Story(tmp_path)

@@ -28,6 +28,7 @@ def halts(union, machine="beta"):
     return [text for text in union.status(machine)["alerts"] if "has halted" in text]
 
 
+@pytest.mark.heavy(keep=["log_deleted"])
 @pytest.mark.parametrize(
     ("mishap", "finding"),
     [

@@ -56,7 +56,7 @@ def start_mirror(county, name):
     time.sleep(7)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["to-the-parent"])
 @pytest.mark.parametrize(
     ("source", "address"),
     [("north", "south"), ("village", "south"), ("south", "south/village")],
@@ -92,7 +92,7 @@ def test_a_feeder_bids_and_instructs_while_its_mirror_is_off(tmp_path):
         assert county.schedule("lane", hour(0))["load-lane"] == (-0.2, 50)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["SubmitOwn"])
 @pytest.mark.parametrize("method", ["SubmitMany", "SubmitOwn"])
 @simulated()
 def test_batches_and_parties_wait_for_the_mirror_too(tmp_path, method):

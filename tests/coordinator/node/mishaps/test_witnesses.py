@@ -166,6 +166,7 @@ def test_a_hub_with_one_validator_has_witnesses(union):
     assert chain_of(union, "gamma", "hub")["healthy"]
 
 
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("knows_mirror", [True, False])
 def test_recover_drops_no_block_that_a_mirror_may_hold(union, knows_mirror):
     union.found()

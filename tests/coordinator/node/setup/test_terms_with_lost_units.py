@@ -7,7 +7,7 @@ from tests.coordinator.node.setup.test_tie_meters import LATER, founded
 from tests.coordinator.node.setup.three_regions import Founding, own_grid, write_region
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["10"])
 @pytest.mark.parametrize("version", [9, 10])
 def test_new_terms_secure_units_only_from_version_10_on(tmp_path, monkeypatch, version):
     monkeypatch.setattr(exchange, "NEWEST_VERSION", version)

@@ -87,6 +87,7 @@ def buying_reserve_of_coal_or(other):
 BATTERY = StoreRow("battery", "b", 40, 40, 40, cyclic=True)
 
 
+@pytest.mark.heavy(keep=["dear reserve", "scarce reserve", "free reserve", "a store's reserve", "held reserve"])
 @pytest.mark.parametrize(
     ("case", "keys", "hours_on"),
     [

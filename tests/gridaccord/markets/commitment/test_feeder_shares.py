@@ -103,7 +103,7 @@ def test_a_feeder_adds_its_own_surplus_of_losses_to_its_share_of_the_upper_one()
     assert {name: amount for name, amount in refund.items() if amount} == pytest.approx(expected, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["7"])
 @pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(8))
 def test_the_money_of_two_stages_with_stores_and_errors_adds_up(seed):

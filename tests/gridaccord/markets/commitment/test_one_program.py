@@ -17,6 +17,7 @@ from tests.support.diagnostics import codes_of
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy(keep=["4", "5", "30", "113"])
 @pytest.mark.sample(2, keep=[4, 5, 12, 14, 22, 113])
 @pytest.mark.parametrize("seed", range(300))
 def test_a_study_with_commitment_equals_one_program(seed):
@@ -24,6 +25,7 @@ def test_a_study_with_commitment_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
+@pytest.mark.heavy(keep=["1", "10", "24", "30", "165", "183", "263", "283", "287"])
 @pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 131, 165, 176, 183, 238, 263, 268, 269, 276, 287, 1104])
 @pytest.mark.parametrize("seed", [*range(300), 1104])
 def test_both_stages_of_a_study_equal_one_program(seed):
@@ -55,7 +57,7 @@ def test_zonal_prices_equal_one_program_without_the_grid(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
-@pytest.mark.heavy(keep=["1006", "1008", "1013", "1035", "1039", "1059"])
+@pytest.mark.heavy(keep=["1006", "1039", "1059"])
 @pytest.mark.sample(1, keep=[1001, 1006, 1008, 1013, 1035, 1039])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
@@ -63,7 +65,7 @@ def test_a_bidding_feeder_with_a_battery_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.heavy(keep=["2001", "2002", "2101"])
+@pytest.mark.heavy(keep=["2101"])
 @pytest.mark.sample(2, keep=[2001, 2002, 2004, 2076, 2081, 2092, 2101, 2122])
 @pytest.mark.parametrize("seed", range(2000, 2200))
 def test_a_market_that_survives_lost_units_and_links_equals_one_program(seed):
@@ -108,7 +110,7 @@ def test_a_full_unit_with_a_quadratic_cost_leaves_the_price_to_a_feeders_battery
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.heavy(keep=["1000", "1002", "1033", "1039", "1059"])
+@pytest.mark.heavy(keep=["1002", "1059"])
 @pytest.mark.sample(1, keep=[1000, 1001, 1002, 1033, 1039, 1073])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
@@ -116,7 +118,7 @@ def test_a_bidding_feeder_with_a_committed_unit_is_in_the_one_program(seed):
     assert_law(market, simulated_stages(market, "day_ahead" if seed % 4 < 2 else "commitment"), features)
 
 
-@pytest.mark.heavy(keep=["1062", "1066"])
+@pytest.mark.heavy(keep=["1066"])
 @pytest.mark.sample(1, keep=[1055, 1062, 1066, 1070])
 @pytest.mark.parametrize("seed", range(1000, 1075))
 def test_the_plan_of_a_consortium_equals_one_program(seed, monkeypatch):

@@ -65,7 +65,7 @@ def slow_start(step="6h", count=28):
     return in_steps(market, step).with_keys(commitment=True)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["keys0-417600-417600"])
 @pytest.mark.parametrize(
     ("keys", "miss", "error"),
     [({}, 417_600, 417_600), ({"look_ahead_h": 168}, 0, 0), ({"look_ahead_h": 72, "part_days": 2}, 0, 0)],
@@ -99,7 +99,7 @@ def test_a_store_carries_energy_into_a_day_that_counts_more(key):
     assert totals["production_cost"] == pytest.approx(20 * (50 * 96 + 60 / 0.8 - 3 * 60))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1000-commitment", "1000-day_ahead"])
 @KEYS
 @pytest.mark.parametrize("searched_up_to", [0, 1000])
 def test_a_budget_holds_with_a_start_and_a_ramp_over_midnight(monkeypatch, key, searched_up_to):

@@ -115,7 +115,7 @@ def test_both_studies_of_a_benefit_commit_if_only_the_project_has_a_minimum():
     assert result.benefit == pytest.approx(PLAIN_COST - (160 * 20 + 40 * 25), abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("chains", [False, True])
 def test_a_sweep_commits_and_sees_a_changed_start_cost(files, chains):
     plan = ga.make_sweep("town", ga.read_scenario("day.yaml"), {"commitment": [None, False]}, chains=chains)

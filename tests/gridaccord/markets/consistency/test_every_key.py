@@ -315,7 +315,7 @@ class _ReachedError(Exception):
     pass
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["clear"])
 @pytest.mark.parametrize("name", ["clear", "couple"])
 def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, cases, monkeypatch):
     options = inspect.signature(getattr(command, name)).parameters.keys() - OF_OUTPUT

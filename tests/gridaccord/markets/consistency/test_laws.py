@@ -83,6 +83,7 @@ def test_every_figure_follows_the_laws(seed, mode, laws):
         pytest.fail("\n".join([f"broken by: {', '.join(alone) or 'several changes together'}", *lines]))
 
 
+@pytest.mark.heavy(keep=["13-1-31.23333333333333-46.4355-large"])
 @pytest.mark.parametrize("laws", [(), SCALINGS[:1]], ids=["large", "small"])
 @pytest.mark.parametrize(
     ("seed", "hour", "saving", "cost"), [(13, 1, 28.11 / 0.9, 51.595 * 0.9), (15, 2, 22.27 * 0.9, 45.57 * 0.9)]

@@ -30,7 +30,7 @@ def without(text, warnings):
     return {one for one in warnings if text not in one}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0", "1", "2", "3", "5", "11", "13", "15"])
 @pytest.mark.sample(2, keep=KEPT)
 @pytest.mark.parametrize("seed", sorted({*KEPT, *range(40)}))
 def test_all_ways_in_memory_agree(seed, tmp_path):

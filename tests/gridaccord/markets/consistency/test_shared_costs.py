@@ -132,7 +132,7 @@ def test_each_mwh_of_demand_gets_the_same_refund_for_losses(market, ratio):
 
 
 @pytest.mark.slow
-@pytest.mark.heavy(keep=["fast_start", "two_reserves"])
+@pytest.mark.heavy(keep=["fast_start"])
 @pytest.mark.parametrize(
     "market",
     [

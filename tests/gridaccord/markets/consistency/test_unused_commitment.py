@@ -61,14 +61,14 @@ def test_a_case_without_the_folder_has_no_note():
     assert "unused-commitment-folder" not in codes_of(ga.Study(tables, commitment=False).simulate().diagnostics)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["clear", "couple", "study", "sweep"])
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_strict_command_succeeds_with_the_note(command):
     result = gridaccord(*COMMANDS[command], "--strict", "--json", "--quiet").json
     assert raised("unused-commitment-folder", result["diagnostics"]).is_note
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["clear", "couple", "study", "sweep"])
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_prints_the_note(command):
     ran = gridaccord(*COMMANDS[command])

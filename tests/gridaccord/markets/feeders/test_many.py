@@ -103,6 +103,7 @@ def answered_and_joint(given, monkeypatch):
     return answered, joint
 
 
+@pytest.mark.heavy(keep=["plain"])
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}], ids=["plain", "committed"])
 def test_ten_feeders_store_their_curtailed_power_for_the_evening_and_no_program_has_two(lane, keys, monkeypatch):
     store_counts = set()
@@ -260,6 +261,7 @@ def test_a_sketch_knows_the_limit_of_export_and_learns_that_of_import(
     assert len(searches) == search_count
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("losses", [False, True])
 def test_an_answer_does_not_depend_on_the_earlier_prices(lane, losses, monkeypatch):
     """At the first prices, a full battery would burn energy. The later ones take more than 16 passes in all."""
@@ -342,6 +344,7 @@ def test_workers_change_no_result_even_if_one_is_lost_between_a_curve_and_its_di
         pd.testing.assert_frame_equal(getattr(spread, table), getattr(here, table), check_exact=True)
 
 
+@pytest.mark.heavy(keep=["0.0201-0.004", "0.0227-0.004"])
 @pytest.mark.parametrize("far_mwh", [0.004, 0.04])
 @pytest.mark.parametrize("rating_mw", [0.0201, 0.0227])
 def test_a_store_that_makes_up_for_a_watt_on_another_line_sets_no_price_there(lane, rating_mw, far_mwh):

@@ -35,6 +35,7 @@ def with_losses(market):
     return market.with_tables(branches=branches).with_keys(losses=True)
 
 
+@pytest.mark.heavy(keep=["30", "40"])
 @pytest.mark.sample(1, keep=[37, FULL_LINE_AND_OPEN_PRICE])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_stores_save_what_they_save_in_one_program(seed):

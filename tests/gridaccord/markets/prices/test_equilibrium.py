@@ -57,6 +57,7 @@ def check_laws(seed, way, folder):
     check_small_moves(honest, stages(market, way, folder / "marked", bidders(seed, market)))
 
 
+@pytest.mark.heavy(keep=["16"])
 @pytest.mark.sample(1, keep=[6, 16])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nobody_regrets_the_prices_and_a_cent_moves_them_little(seed, tmp_path):
@@ -64,6 +65,7 @@ def test_nobody_regrets_the_prices_and_a_cent_moves_them_little(seed, tmp_path):
     check_laws(seed, WAYS[seed % len(WAYS)], tmp_path)
 
 
+@pytest.mark.heavy(keep=["a coupling leaves no regret", "a feeder's anchor of an earlier round"])
 @pytest.mark.parametrize(
     ("seed", "way"),
     [
@@ -89,6 +91,7 @@ def check_laws_with_losses(seed, way, folder):
     check_small_moves(honest, stages(market, way, folder / "marked", bidders(seed, market)))
 
 
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.sample(1, keep=[4, 31])
 @pytest.mark.parametrize("seed", SEEDS[:100])
 def test_the_laws_hold_with_losses(seed, tmp_path):
@@ -111,6 +114,7 @@ def check_lane(seed, way, folder, **keys):
     check_equilibrium(market, stages(market, way, folder), 0.18)
 
 
+@pytest.mark.heavy(keep=["4", "30"])
 @pytest.mark.sample(1, keep=[0, 3, 4, 8, 19])
 @pytest.mark.parametrize("seed", [seed for seed in SEEDS[:100] if seed not in LANES_WITH_REGRET])
 def test_nobody_regrets_the_prices_with_voltage(seed, tmp_path):
@@ -118,6 +122,7 @@ def test_nobody_regrets_the_prices_with_voltage(seed, tmp_path):
     check_lane(seed, "hub", tmp_path)
 
 
+@pytest.mark.heavy(keep=["a corner of an offer lies beside the limit"])
 @pytest.mark.parametrize(
     ("seed", "keys"),
     [

@@ -23,6 +23,7 @@ def depot(**keys):
     return market.with_keys(vehicles=[vehicle | {"arrives": 7, "leaves": 11, "plans_ahead": False} | keys], **RIGID)
 
 
+@pytest.mark.heavy(keep=["study", "coupled"])
 @pytest.mark.parametrize("way", WAYS)
 def test_a_vehicle_that_ignores_prices_and_fills_a_line_is_named(way, tmp_path):
     result = result_of(depot(), way, tmp_path)

@@ -41,6 +41,7 @@ def assert_each_hour(frame, expected):
     assert frame[[*expected]].to_numpy() == pytest.approx(np.tile([*expected.values()], (2, 1)), abs=1e-3)
 
 
+@pytest.mark.heavy(keep=["-10-study", "-10-coupled", "0-study", "0-coupled"])
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("cost", [-10, 0])
 def test_wind_serves_only_the_demand_and_its_losses(cost, way, tmp_path):
@@ -68,7 +69,7 @@ def test_the_weaker_direction_gets_its_turn_if_the_stronger_one_is_useless(way, 
     assert_each_hour(result.prices, {"a": -10, "b": -9})
 
 
-@pytest.mark.heavy(keep=["False-study", "False-coupled", "False-run", "True-study", "True-coupled"])
+@pytest.mark.heavy(keep=["False-study", "False-coupled", "True-study", "True-coupled"])
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("day_ahead", [False, True])
 def test_a_link_to_an_idle_island_carries_nothing(day_ahead, way, tmp_path):
@@ -82,6 +83,16 @@ def test_clear_and_its_central_check_agree(tmp_path):
     assert (cleared["objective"], cleared["central"]["objective"]) == pytest.approx([-10 * WIND_MW] * 2)
 
 
+@pytest.mark.heavy(
+    keep=[
+        "{}-study",
+        "{}-coupled",
+        "{'commitment': True}-study",
+        "{'commitment': True}-coupled",
+        "{'day_ahead': True}-study",
+        "{'day_ahead': True}-coupled",
+    ]
+)
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
 def test_a_battery_plans_with_the_true_prices(keys, way, tmp_path):

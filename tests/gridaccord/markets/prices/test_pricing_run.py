@@ -24,6 +24,7 @@ def street(houses=8, spare_w=0, load_w=10_000.6, oil_mw=1):
     return market_of(AREAS | dict.fromkeys(buses, "north"), units, series, lines).with_keys(**RIGID)
 
 
+@pytest.mark.heavy(keep=["8-study", "8-coupled", "200-study", "200-coupled"])
 @pytest.mark.parametrize(("houses", "way"), [*((8, way) for way in WAYS), (200, "study"), (200, "coupled")])
 def test_rounded_loads_do_not_call_the_next_offer(houses, way, tmp_path):
     assert result_of(street(houses), way, tmp_path).prices["a"].tolist() == pytest.approx([20] * 2)
@@ -119,6 +120,16 @@ def test_the_energy_in_a_reservoir_widens_no_tolerance(keys):
     assert result.prices["a"].tolist() == pytest.approx([70] * 48)
 
 
+@pytest.mark.heavy(
+    keep=[
+        "two stores share a cable",
+        "in a feeder that bids",
+        "two stores share a voltage",
+        "the sale has the limits of real time",
+        "one store at a cable",
+        "one store at a voltage",
+    ]
+)
 @pytest.mark.parametrize(
     ("seed", "keys", "way"),
     [

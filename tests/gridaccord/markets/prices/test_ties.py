@@ -73,7 +73,7 @@ def test_all_stages_of_a_study_take_the_last_mw(name):
 
 
 @pytest.mark.slow
-@pytest.mark.heavy(keep=["only a boiler", "joint products"])
+@pytest.mark.heavy(keep=["joint products"])
 @pytest.mark.parametrize("name", MARKETS)
 def test_chains_take_the_last_mw(name, tmp_path):
     market, expected = MARKETS[name]
@@ -89,7 +89,7 @@ def test_the_reference_splits_a_joint_cost():
     assert prices == pytest.approx({"a": 250, "b": 250, "heat": 250 / 3, "gas": 100})
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["90", "179"])
 @pytest.mark.sample(3, keep=[90, 179])
 @pytest.mark.parametrize("seed", range(300))
 def test_prices_equal_those_in_exact_fractions(seed):

@@ -57,7 +57,7 @@ def test_a_minimum_of_another_unit_changes_no_price(stage, named):
     assert result.totals["consumer_payments"] == pytest.approx(7600, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
 def test_a_minimum_of_another_unit_changes_no_price_on_chains(tmp_path, stage):
     figures = beside_planned_coal(stage).run(tmp_path).tables["figures"].to_pandas().dropna(subset="region")

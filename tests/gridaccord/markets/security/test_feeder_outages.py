@@ -230,6 +230,9 @@ def store_at(bus):
     return [{"name": "shed", "bus": bus, "power_mw": 40, "energy_mwh": 40, "initial": 0}]
 
 
+@pytest.mark.heavy(
+    keep=["{'on_chains': False}", "{'on_chains': False, 'coupled': True}", "{'on_chains': False, 'bidders': ()}"]
+)
 @pytest.mark.parametrize(
     "way", [*WAYS, {"on_chains": False, "bidders": ()}, {"on_chains": True, "commitment": True}], ids=str
 )
@@ -265,6 +268,7 @@ def test_feeders_at_one_head_get_room_for_the_largest_offer(tmp_path, on_chains)
     assert_secured(result, [370], [21])
 
 
+@pytest.mark.heavy(keep=["{'on_chains': False}", "{'on_chains': False, 'bidders': ()}"])
 @pytest.mark.parametrize("way", [WAYS[0], WAYS[2], {"on_chains": False, "bidders": ()}], ids=str)
 def test_a_parent_keeps_no_room_for_a_unit_that_the_plan_leaves_off(tmp_path, way):
     """The engine costs 90, and has a minimum. Hydro makes all of its 380 MW."""

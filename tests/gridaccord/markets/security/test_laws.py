@@ -52,16 +52,7 @@ def without_own_lmp(figures):
     return {key: values for key, values in figures.items() if key[0] not in ("own_lmp", "pickup_shares")}
 
 
-@pytest.mark.heavy(
-    keep=[
-        "2-plain-False",
-        "2-plain-True",
-        "2-commitment-False",
-        "2-commitment-True",
-        "2-day_ahead-False",
-        "7-plain-False",
-    ]
-)
+@pytest.mark.heavy(keep=["2-plain-False", "2-plain-True", "7-plain-False"])
 @pytest.mark.sample(1, keep=[2])
 @pytest.mark.parametrize("losses", [False, True])
 @pytest.mark.parametrize("mode", MODES)

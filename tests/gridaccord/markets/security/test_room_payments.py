@@ -72,7 +72,7 @@ def on_both(folder, tables, **keys):
     return result
 
 
-@pytest.mark.heavy(keep=["two regions-{}", "two regions-{'day_ahead': True}"])
+@pytest.mark.heavy(keep=["two regions-{}"])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 @pytest.mark.parametrize("case", CASES)
 def test_chains_pay_as_a_study_does(tmp_path, case, stages):
@@ -181,6 +181,7 @@ def test_a_responder_that_fails_forfeits_the_room_above_its_position(tmp_path):
     assert result.profits["hydro"].tolist() == pytest.approx([0, 0], abs=0.1)
 
 
+@pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
 def test_the_rent_of_room_counts_against_uplift(tmp_path, stage):
     """Hydro has a fixed cost of 14,000 an hour, and its room earns 13,500."""

@@ -96,7 +96,7 @@ def test_heat_that_is_left_over_does_not_lower_the_price(key):
     assert result.prices["a"].tolist() == pytest.approx([20, 20, 100, 20], abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1-commitment", "0.001234-commitment"])
 @KEYS
 @pytest.mark.parametrize("size", [1, 0.001234])
 def test_a_line_that_fills_a_store_for_the_next_day_has_a_price(key, size):

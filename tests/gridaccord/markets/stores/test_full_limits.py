@@ -75,6 +75,7 @@ def test_both_hours_have_the_price_of_the_hour_without_a_limit(grid_prices, init
     assert result.prices["lane"].tolist()[:2] == pytest.approx([price] * 2, abs=CENT)
 
 
+@pytest.mark.heavy(keep=["25"])
 @pytest.mark.parametrize("excess_w", [15, 25, 40])
 def test_an_unpublished_offer_relieves_a_current_that_is_exceeded_within_the_grain(excess_w):
     """The wind's price lies far below the window of published offers. Many offers near 100 keep it narrow."""
@@ -138,6 +139,7 @@ def test_the_stated_error_covers_the_watts_that_a_battery_holds_back(keys):
     assert excess <= sum(result.cost_errors.values()) < excess + CENT
 
 
+@pytest.mark.heavy(keep=["the feeder takes 28 W less"])
 @pytest.mark.parametrize(
     ("seed", "features", "hour", "price"),
     [

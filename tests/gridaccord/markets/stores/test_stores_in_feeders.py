@@ -26,6 +26,7 @@ def fills_cable(result):
     return "e1-e2" in result.shadow_prices and result.shadow_prices["e1-e2"].any()
 
 
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(2, keep=[8])
 @pytest.mark.parametrize("seed", range(30))
 def test_stores_do_not_herd(seed):
@@ -33,7 +34,7 @@ def test_stores_do_not_herd(seed):
     assert check_saving(feeder_day(seed)) or seed != 8
 
 
-@pytest.mark.heavy(keep=["10-commitment", "10-day_ahead", "14-commitment"])
+@pytest.mark.heavy(keep=["10-commitment"])
 @pytest.mark.sample(2, keep=[10, 14])
 @pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
 @pytest.mark.parametrize("seed", range(30))

@@ -151,6 +151,7 @@ def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
 
+@pytest.mark.heavy(keep=["joined"])
 @pytest.mark.parametrize("delays_s", [{"upland": 4, "town": 0}, {"upland": 0, "town": 4}], ids=["joined", "preparing"])
 def test_late_gateways_that_choose_different_rests_of_a_day_plan_together(tmp_path, monkeypatch, delays_s):
     """The upland starts just in time for the third hour, and the town just too late. Then both prepare for a while."""

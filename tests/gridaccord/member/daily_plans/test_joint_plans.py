@@ -435,6 +435,7 @@ def test_the_parent_pays_what_the_feeder_pays_its_plant(tmp_path, is_priced):
     assert_ledgers_verify(live)
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(40))
 def test_a_drawn_feeder_gives_the_plan_of_one_market(tmp_path, seed):

@@ -125,6 +125,7 @@ def test_the_next_day_is_planned_anew_from_the_end_of_the_new_plan(tmp_path):
         assert all(live.plan_at("town", 4).plan.units[0].on)
 
 
+@pytest.mark.heavy(keep=["10-30-"])
 @pytest.mark.parametrize(("version", "start_cost", "code"), [(10, 30, ""), (10, 31, "planned"), (9, 30, "planned")])
 def test_a_chain_takes_the_rest_of_a_day_only_with_the_same_models(tmp_path, monkeypatch, version, start_cost, code):
     monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", version)
@@ -139,6 +140,7 @@ def test_a_chain_takes_the_rest_of_a_day_only_with_the_same_models(tmp_path, mon
         assert live.plan_at("town", 0).day == (hours(0, 4) if code else hours(0, 2))
 
 
+@pytest.mark.heavy(keep=["2"])
 @pytest.mark.parametrize("first", [0, 2])
 def test_derates_outlast_a_new_plan_for_the_rest_of_a_day(tmp_path, first):
     with pilot(tmp_path, CALM | {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\n"}) as live:

@@ -250,6 +250,7 @@ def test_a_plan_with_long_steps_tells_gateways_the_true_minimum_times(tmp_path):
     assert (engine.min_up, engine.min_down, engine.min_times_s) == (2, 1, (10_800, 5400))
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_priced", [False, True])
 def test_a_unit_without_a_minimum_or_a_ramp_holds_reserve(tmp_path, is_priced):
     """The hydro plant has 0.5 MW left, so the engine need not start for 0.3 MW of reserve."""

@@ -173,6 +173,7 @@ LATE = "C", "M2", "home", hourly(1, times=hours("2025-01-30", "2025-02-20"))
 """Its last 9 days are estimated: 216 kWh, of which 45 are at noon."""
 
 
+@pytest.mark.heavy(keep=["same rank"])
 @pytest.mark.parametrize(
     ("of_b", "of_c", "marked"),
     [
@@ -246,6 +247,7 @@ PREPAID = """  home:
 """
 
 
+@pytest.mark.heavy(keep=["bank that ends anyway", "prepaid"])
 @pytest.mark.parametrize(
     ("tariff", "is_lost"),
     [
@@ -304,6 +306,7 @@ def test_a_deferred_charge_keeps_its_vat(tmp_path):
     assert final(tmp_path) == {"A": 125.6}  # 168 less 40 with VAT, less 28
 
 
+@pytest.mark.heavy(keep=["with times", "by the clock"])
 @pytest.mark.parametrize(
     ("times", "meter", "total"),
     [

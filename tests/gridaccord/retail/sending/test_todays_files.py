@@ -105,7 +105,7 @@ def test_unsent_pages_get_todays_sender_and_address(folder):
     assert Path(send(folder, again=1)["to_print"][2]).read_text() == pages[2]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["Back,yes,-Back,yes,period 2025-48"])
 @pytest.mark.parametrize(("old", "new", "debit"), [("-108", "-105", 45), ("Back,yes,", "Back,yes,period 2025", 48)])
 def test_a_return_with_a_fee_is_a_doubt(folder, old, new, debit):
     add(folder / "meters/M1.csv", "2026-01-01 00:00,5800")

@@ -195,6 +195,7 @@ def test_the_page_opens_with_its_warnings_and_the_project(tmp_path):
     assert places == sorted(places)
 
 
+@pytest.mark.heavy(keep=['14000000-"verdict bad">Does not pay<'])
 @in_a_browser
 @pytest.mark.parametrize(
     ("investment", "verdict"),

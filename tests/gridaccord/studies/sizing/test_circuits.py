@@ -39,6 +39,7 @@ PAIR = case_of(150, ("ac1", 0.1, 100), ("ac2", 0.1, 100))
 MESH = case_of(300, ("ab", 0.1, 100), ("bc", 0.1, 100), ("ac", 0.2, 100))
 
 
+@pytest.mark.heavy(keep=["book0-True-110", "book1-False-200"])
 @pytest.mark.parametrize(
     ("book", "as_modules", "published"), [(GARVER, True, 110), (FIXED_GARVER, False, 200), (IEEE_24, False, 152)]
 )
@@ -187,6 +188,7 @@ def random_study(seed):
     return case, keys | {"candidates": candidates}, [sizes for _, sizes in entries]
 
 
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(2, keep=[1])
 @pytest.mark.parametrize("seed", range(24))
 def test_the_plan_is_the_best_that_a_market_can_try(seed, monkeypatch):
@@ -225,6 +227,7 @@ def radial_study(seed):
     return case, {"candidates": candidates, "security": "n-1"}, [(0, 100)] * 4
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.sample(2, keep=[0, 1])
 @pytest.mark.parametrize("seed", range(24))
 def test_the_plan_secures_just_the_outages_of_its_own_market(seed, monkeypatch):
@@ -234,6 +237,7 @@ def test_the_plan_secures_just_the_outages_of_its_own_market(seed, monkeypatch):
     assert_is_the_best_plan(*radial_study(seed))
 
 
+@pytest.mark.heavy(keep=["random_study-0", "random_study-8", "radial_study-3", "radial_study-8"])
 @pytest.mark.sample(1, keep=[0, 3, 6])
 @pytest.mark.parametrize("seed", range(16))
 @pytest.mark.parametrize("drawn", [random_study, radial_study])

@@ -75,6 +75,7 @@ class Ring:
         return found.fun - self.costs["ab"] * EXISTING["ab"], found.eqlin.marginals[: len(hours)] / hours
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(1, keep=[0])
 @pytest.mark.parametrize("seed", range(50))
 def test_the_prices_are_the_duals_of_one_program(seed, tmp_path):

@@ -37,7 +37,7 @@ def same_money(days, wanted):
     return pytest.approx(wanted, rel=1e-4, abs=SAME_PRICE * days.size_mw * days.count * days.step_h)
 
 
-@pytest.mark.heavy(keep=["day_ahead-8", "plain-12", "plain-30", "commitment-37", "commitment-49"])
+@pytest.mark.heavy(keep=["plain-12", "plain-30", "commitment-49"])
 @pytest.mark.sample(1, keep=(8, 9, 12, 17, 21, 37, 47, 49, 81, 147, 266, 267))
 @seeds(range(300), quick=(0,))
 def test_a_study_has_all_properties(seed):
