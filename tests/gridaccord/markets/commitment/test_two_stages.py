@@ -19,7 +19,6 @@ from topology.series import Actual, Series
 slow = pytest.mark.slow
 
 
-@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=slow) for one in (1, 2, 3))])
 def test_all_ways_in_memory_agree(seed, tmp_path):
     """With a right forecast, the answer is also that of the central program."""

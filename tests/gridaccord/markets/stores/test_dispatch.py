@@ -125,7 +125,6 @@ def fortnight(scale=1, days=14, **lake):
     return one_bus(units, demand, DAY_MINUTES, charge_mw=0, discharge_mw=1000 * scale, **lake)
 
 
-@pytest.mark.heavy(keep=["commitment"])
 @in_quick_mode
 def test_a_reservoir_keeps_its_water_for_the_second_week(keys):
     result = served(fortnight(max_mwh=100_000, initial_mwh=50_000, inflow_mw=350), **keys)
@@ -215,7 +214,6 @@ class Tripling(ga.Strategy):
         return [(power_mw, 3 * price) for power_mw, price in unit.cost]
 
 
-@pytest.mark.heavy(keep=["keys2"])
 @pytest.mark.parametrize(
     "keys",
     [

@@ -14,8 +14,8 @@ from topology.csv_folder import write_csv_folder
 OPTION = {"plain": "--bidding-stores", "commitment": "--commitment", "day_ahead": "--day-ahead"}
 
 
-def seeds(slow, quick=()):
-    marks = dict.fromkeys(slow, pytest.mark.slow) | dict.fromkeys(quick, ())
+def seeds(slow, quick=(), mark=pytest.mark.slow):
+    marks = dict.fromkeys(slow, mark) | dict.fromkeys(quick, ())
     cases = [pytest.param(seed, marks=mark, id=f"{kind_of(seed)}-{seed}") for seed, mark in marks.items()]
     return pytest.mark.parametrize("seed", cases)
 
@@ -37,9 +37,8 @@ def same_money(days, wanted):
     return pytest.approx(wanted, rel=1e-4, abs=SAME_PRICE * days.size_mw * days.count * days.step_h)
 
 
-@pytest.mark.heavy(keep=["plain-12", "plain-30", "commitment-49"])
 @pytest.mark.sample(1, keep=(8, 9, 12, 17, 21, 37, 47, 49, 81, 147, 266, 267))
-@seeds(range(300), quick=(0,))
+@seeds(range(300), quick=(0,), mark=pytest.mark.heavy(keep=["plain-12", "plain-30", "commitment-49"]))
 def test_a_study_has_all_properties(seed):
     checked_result(random_days(seed), coupled=False)
 
