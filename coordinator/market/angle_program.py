@@ -309,7 +309,7 @@ class AngleProgram:
             has_slopes = np.isin(np.arange(len(losses)), losses.zone_of_end[losses.slope != 0])
             is_empty = ~has_slopes & (losses.range_w == 0) & (losses.violation_w == 0)
             losses = losses.solved(losses.shadow_price * ~is_empty, losses.violation_w)
-        # Tolls only steer the flows. Nobody bears them as a cost.
+        # Tolls only steer the flows, so the cost leaves them out.
         objective = solution.objective - float(self._arrays.cost[:buses] @ solution.columns[:buses])
         return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],

@@ -10,9 +10,7 @@ import numpy as np
 from coordinator.market.fixed_point import scaled
 from coordinator.market.limits import Operation
 from coordinator.market.offers import MICRO, MarketRules
-from topology.ac.feeder_rows import (
-    ROUNDING_W,
-)
+from topology.ac.feeder_rows import ROUNDING_W
 from topology.ac.feeder_state import BusPower
 from topology.ac.set_points import FeederSteps
 from topology.arrays import IntArray
@@ -43,7 +41,7 @@ class FeederDispatch:
         for share, room_w, sign in zip(nearest, (accepted_w, steps.width_w - accepted_w), (-1, 1), strict=True):
             free = np.flatnonzero(room_w > 1)
             free = free[np.argsort(sign * steps.price_micro_per_mwh[free], kind="stable")]
-            # Of several steps at a site, the last one assigned stays.
+            # A site keeps the last share that it gets, so the nearest step comes last.
             share[steps.bus[free[::-1]]] = self._load_share[free[::-1]]
         return np.asarray(np.where(nearest < 0, nearest[::-1], nearest).clip(0))
 
